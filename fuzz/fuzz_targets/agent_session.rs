@@ -1,5 +1,5 @@
-//! An agent session whose server says anything, at any time, while connections break: it never panics or spins, and
-//! every message that it sends keeps the rules that hold for all messages.
+//! Fuzzes an agent session with arbitrary server messages, timing and connection failures. It must never panic or spin,
+//! and every message that it sends must satisfy the protocol's invariants.
 #![no_main]
 
 use std::time::Duration;
@@ -11,7 +11,7 @@ use opamp_proto::agent::{
 use opamp_proto::wire::{self, Message};
 use opamp_proto::{AgentCapabilities, InstanceUid, Moment, frame};
 
-/// What a careful driver knows about the session that it drives.
+/// A driver that tracks the session's outputs to check its invariants.
 struct Driver {
     session: AgentSession,
     transport: Transport,
@@ -33,8 +33,8 @@ fn settings(transport: Transport) -> Settings {
     }
 }
 
-/// Cuts the next event out of the input: what kind, and its bytes.
-fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+/// Splits the next event off the input: its kind and payload.
+fn next_event<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let [kind, length, rest @ ..] = *input else { return None };
     let (event, rest) = rest.split_at(usize::from(*length).min(rest.len()));
     *input = rest;
@@ -68,8 +68,8 @@ impl Driver {
         assert_eq!(message.capabilities & !0xffff, 0);
         assert_eq!(message.capabilities & 1, 1);
         if let Some((number, bytes)) = &self.last {
-            let again = bytes == data;
-            assert!(again || message.sequence_num == number + 1, "{} follows {number}", message.sequence_num);
+            let retransmitted = bytes == data;
+            assert!(retransmitted || message.sequence_num == number + 1, "{} follows {number}", message.sequence_num);
         }
         self.last = Some((message.sequence_num, data.to_vec()));
     }
@@ -98,7 +98,7 @@ impl Driver {
         }
     }
 
-    /// Goes to the next deadline; it must be over then.
+    /// Advances to the next deadline and asserts that it is then cleared.
     fn tick(&mut self) {
         let Some(deadline) = self.session.poll_timeout() else { return };
         self.now = self.now.max(deadline);

@@ -1,5 +1,5 @@
-//! The server's own reader of AgentToServer against the generated decoder: what that one takes, ours takes and reads
-//! the same, field by field, merged duplicates and unknown fields included.
+//! Compares the server's partial AgentToServer decoder with the generated one. Any input that the generated decoder
+//! accepts must decode to the same fields, including merged duplicates and unknown fields.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -10,11 +10,11 @@ fn decoded<M: Message + Default>(bytes: Option<&[u8]>) -> Option<M> {
     bytes.map(|bytes| M::decode(bytes).expect("a part of a good message is good"))
 }
 
-/// Equal, except that a NaN is not equal to itself: then the encodings have to be.
-fn check<M: Message + Default + PartialEq + std::fmt::Debug>(ours: Option<&[u8]>, theirs: Option<M>) {
-    let ours: Option<M> = decoded(ours);
+/// Asserts equality. NaN is not equal to itself, so equal encodings also pass.
+fn check<M: Message + Default + PartialEq + std::fmt::Debug>(actual: Option<&[u8]>, expected: Option<M>) {
+    let actual: Option<M> = decoded(actual);
     let encoded = |message: &Option<M>| message.as_ref().map(Message::encode_to_vec);
-    assert!(ours == theirs || encoded(&ours) == encoded(&theirs), "{ours:?} is not {theirs:?}");
+    assert!(actual == expected || encoded(&actual) == encoded(&expected), "{actual:?} is not {expected:?}");
 }
 
 fuzz_target!(|bytes: &[u8]| {

@@ -1,4 +1,4 @@
-//! `--blob-store`: any text is a location or an error, and a location reads back from its own text.
+//! `--blob-store`: any text parses to a location or an error, and a location round-trips through its text form.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

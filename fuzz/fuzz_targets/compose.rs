@@ -1,4 +1,5 @@
-//! Compose files as people paste them: any two texts are a project or problems, and a project's documents read back.
+//! Compose files: any two texts parse to a project or to diagnostics, and a project's service specs round-trip through
+//! JSON.
 #![no_main]
 
 use std::collections::BTreeMap;

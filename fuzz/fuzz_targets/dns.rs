@@ -1,5 +1,5 @@
-//! Questions as containers send them: whatever comes, an answer carries the question's number, says that it is an answer,
-//! and fits into the packet that it goes out in.
+//! DNS queries from containers: for any packet, a response carries the query's ID, has the QR bit set and fits the
+//! transport's size limit.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,4 +1,5 @@
-//! The header of a WebSocket message: never a panic, and what is accepted begins with a zero of at most 10 bytes.
+//! The WebSocket message header: parsing never panics, and an accepted payload starts with a zero varint of at most 10
+//! bytes.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

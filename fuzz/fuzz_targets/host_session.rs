@@ -1,5 +1,6 @@
-//! Both ends of the host agent protocol, each hearing anything at any time while connections break: neither panics or
-//! spins, whatever is sent can be read by the other side, and no state is applied twice or backwards.
+//! Fuzzes both ends of the host agent protocol with arbitrary input, timing and connection failures. Neither may panic
+//! or spin, every sent message must decode on the other side, and no desired state may be applied twice or out of
+//! order.
 #![no_main]
 
 use std::collections::VecDeque;
@@ -36,8 +37,8 @@ fn hello() -> Hello {
     }
 }
 
-/// Cuts the next event out of the input: what kind, and its bytes.
-fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+/// Splits the next event off the input: its kind and payload.
+fn next_event<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let [kind, high, low, rest @ ..] = *input else { return None };
     let (event, rest) = rest.split_at(usize::from(u16::from_be_bytes([*high, *low])).min(rest.len()));
     *input = rest;

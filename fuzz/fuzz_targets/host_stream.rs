@@ -1,4 +1,4 @@
-//! Stream frames: what decodes reads back, and no sequence of frames makes a multiplexer hold more than a window.
+//! Stream frames: decoded frames round-trip, and no sequence of frames makes a multiplexer buffer more than one window.
 #![no_main]
 
 use std::pin::pin;
@@ -13,7 +13,7 @@ fuzz_target!(|input: &[u8]| {
         let mux = Mux::new(side);
         let stream = mux.open().unwrap();
         assert!(pin!(stream.send(channel, &[0; 100])).poll(&mut cx).is_ready());
-        // The last byte of each frame says how often it is repeated.
+        // The last byte of each frame sets its repeat count.
         for (repeats, frame) in input.split(|byte| *byte == 0xff).filter_map(<[u8]>::split_last) {
             if let Ok((id, payload)) = Payload::decode(frame) {
                 assert_eq!(Payload::decode(&payload.encode(id)), Ok((id, payload)));
@@ -22,13 +22,13 @@ fuzz_target!(|input: &[u8]| {
                 mux.receive(frame);
             }
         }
-        let mut held = 0;
+        let mut buffered = 0;
         while let Poll::Ready(Ok(payload)) = pin!(stream.recv()).poll(&mut cx) {
             if let Payload::Data(_, data) = payload {
-                held += data.len() as u64;
+                buffered += data.len() as u64;
             }
         }
-        assert!(held <= WINDOW);
+        assert!(buffered <= WINDOW);
         drop(stream);
         while let Poll::Ready(frame) = mux.poll_transmit(&mut cx) {
             assert!(Payload::decode(&frame).is_ok());

@@ -1,4 +1,4 @@
-//! A Collector's own metrics: any bytes are an export or are refused.
+//! A Collector's own metrics: any bytes either decode as an export or are rejected.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

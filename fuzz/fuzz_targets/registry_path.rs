@@ -1,4 +1,4 @@
-//! Paths of the registry: the parts make up the path, and a repository name cannot leave its project.
+//! Registry paths: the parsed parts reassemble to the path, and a repository name cannot escape its project.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

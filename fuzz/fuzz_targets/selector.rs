@@ -1,5 +1,5 @@
-//! Selectors as operators type them: any text is a selector or an error with a place in the text, and a selector's own
-//! text reads back to the same selector.
+//! Selectors: any text parses to a selector or to an error with a position, and a selector round-trips through its text
+//! form.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -8,7 +8,7 @@ use model::selector::Selector;
 fuzz_target!(|text: &str| {
     let Ok(selector) = Selector::parse(text) else { return };
     let written = selector.to_string();
-    // Quoting can make the text longer than what is read.
+    // Quoting can make the output exceed the parser's length limit.
     if written.len() <= model::selector::MAX_TEXT {
         assert_eq!(Selector::parse(&written).as_ref(), Ok(&selector), "{written}");
     }

@@ -1,5 +1,5 @@
-//! A server session that is told anything, in any order: it never panics, never answers without end, and every answer
-//! keeps the rules that hold for all answers.
+//! Fuzzes a server session with arbitrary inputs in any order. It must never panic or reply endlessly, and every reply
+//! must satisfy the protocol's invariants.
 #![no_main]
 
 use std::time::Duration;
@@ -10,8 +10,8 @@ use opamp_proto::server::{ConfigOffer, ServerSession, SessionSettings, Transport
 use opamp_proto::wire::{self, Message};
 use opamp_proto::{InstanceUid, Moment};
 
-/// Cuts the next event out of the input: what kind, and its bytes.
-fn next<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+/// Splits the next event off the input: its kind and payload.
+fn next_event<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let [kind, length, rest @ ..] = *input else { return None };
     let (event, rest) = rest.split_at(usize::from(*length).min(rest.len()));
     *input = rest;
@@ -24,15 +24,15 @@ fn offer(body: &[u8]) -> std::sync::Arc<ConfigOffer> {
 }
 
 fn check_answers(session: &mut ServerSession, now: Moment, settings: &SessionSettings) {
-    // One answer that is owed and one offer that is due.
+    // At most one pending reply and one due offer.
     for _ in 0..2 {
         let Some(answer) = session.poll_answer(now, settings) else { return };
         let message = wire::ServerToAgent::decode(&answer.encode(false)[..]).expect("an answer is a message");
         assert_eq!(message.instance_uid[..], session.uid().as_bytes()[..]);
         assert_eq!(message.capabilities & !0x7f, 0);
         assert!(message.capabilities == 0 || message.capabilities & 1 == 1);
-        let able = session.capabilities().has(wire::AgentCapabilities::AcceptsRemoteConfig);
-        assert!(message.remote_config.is_none() || able);
+        let accepts_config = session.capabilities().has(wire::AgentCapabilities::AcceptsRemoteConfig);
+        assert!(message.remote_config.is_none() || accepts_config);
         assert_eq!(answer.encode(true)[1..], answer.encode(false)[..]);
     }
     assert_eq!(session.poll_answer(now, settings), None, "it answers without end");

@@ -1,4 +1,4 @@
-//! Short values from flags and the API: each is refused, or reads back from its own text.
+//! Short values from flags and the API: each is rejected, or round-trips through its text form.
 #![no_main]
 
 use std::fmt::{Debug, Display};

@@ -1,5 +1,6 @@
-//! Development tasks: `cargo xtask generate` writes the generated protobuf code, `cargo xtask tidy` checks the house,
-//! `cargo xtask map` prints the map of crates that ARCHITECTURE.md shows, `cargo xtask public-api DIR` lists the library API.
+//! Development tasks: `cargo xtask generate` writes the generated protobuf code, `cargo xtask tidy` runs the repository
+//! lints, `cargo xtask map` prints the crate map for ARCHITECTURE.md, and `cargo xtask public-api DIR` lists the
+//! library API.
 
 use std::io::Write as _;
 use std::process::ExitCode;

@@ -1,6 +1,6 @@
-//! `cargo xtask tidy`: rules of the house that neither the compiler nor clippy knows. One module per rule; each takes
-//! what it looks at as an argument and returns findings, so that its tests need no files. A finding names the place
-//! and what to do about it.
+//! `cargo xtask tidy`: repository lints that rustc and clippy do not cover. There is one module per rule. Each takes
+//! its input as an argument and returns findings, so its tests need no files. A finding has a location and a suggested
+//! fix.
 
 use std::io::Write;
 use std::path::Path;
@@ -25,34 +25,34 @@ mod words;
 use finding::Finding;
 use tree::Tree;
 
-/// How much is checked.
+/// Which checks to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Depth {
-    /// Everything.
+    /// All checks.
     Full,
-    /// All but the freshness of generated code, which takes seconds.
+    /// Skips the generated code check, which takes seconds.
     Quick,
 }
 
-/// Runs every check, prints what it finds, and fails when there is anything.
+/// Runs every check and prints the findings. Fails if there are any.
 pub(crate) fn run(root: &Path, depth: Depth) -> Result<ExitCode> {
     let tree = Tree::read(root)?;
     let graph = metadata::Graph::read(root)?;
     let tests = tests_index::TestIndex::build(&tree);
-    let budgets = budgets::measure(&tree);
+    let sizes = budgets::measure(&tree);
 
     let mut findings = Vec::new();
     findings.extend(floors::check(&graph));
     findings.extend(reach::check(&graph));
     findings.extend(walls::check(&tree));
     findings.extend(headers::check(&tree));
-    findings.extend(budgets.findings());
+    findings.extend(sizes.findings());
     findings.extend(words::check(&tree));
     findings.extend(map::check(&tree, &graph));
     findings.extend(signposts::check(&tree));
-    let (table, about_conformance) = conformance::check(&tree, &tests);
-    findings.extend(about_conformance);
-    if depth == Depth::Full && !crate::generate::is_fresh()? {
+    let (table, conformance_findings) = conformance::check(&tree, &tests);
+    findings.extend(conformance_findings);
+    if depth == Depth::Full && !crate::generate::is_up_to_date()? {
         let file = "crates/opamp-proto/src/wire/generated.rs";
         findings.push(Finding::new(file, 1, "is not what proto/*.proto gives", "run `cargo xtask generate`"));
     }
@@ -62,13 +62,13 @@ pub(crate) fn run(root: &Path, depth: Depth) -> Result<ExitCode> {
     for finding in &findings {
         writeln!(out, "{finding}")?;
     }
-    writeln!(out, "{}", budgets.summary())?;
+    writeln!(out, "{}", sizes.summary())?;
     writeln!(out, "{}", table.summary())?;
     Ok(if findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Prints the block that ARCHITECTURE.md holds.
+/// Prints the crate map for ARCHITECTURE.md.
 pub(crate) fn print_map() -> Result<()> {
     let graph = metadata::Graph::read(&crate::generate::root())?;
-    std::io::stdout().write_all(map::draw(&graph).as_bytes()).context("print the map")
+    std::io::stdout().write_all(map::render(&graph).as_bytes()).context("print the map")
 }

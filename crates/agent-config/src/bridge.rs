@@ -34,7 +34,7 @@ pub fn is_bridge(attributes: &Attributes) -> bool {
     is(MODE, "operator") || (is("service.name", SERVICE) && attributes.get(MODE).is_none())
 }
 
-/// An agent [`is_bridge`] if it matches one of these.
+/// Returns selectors equivalent to `is_bridge`: a Bridge matches at least one.
 pub fn selectors() -> Vec<Selector> {
     let texts = [format!("{MODE}=operator"), format!("service.name={SERVICE},!{MODE}")];
     texts.iter().filter_map(|text| Selector::parse(text).ok()).collect()
@@ -42,7 +42,7 @@ pub fn selectors() -> Vec<Selector> {
 
 fn is_resource_key(name: &str) -> bool {
     name.split_once('/')
-        .is_some_and(|(space, name)| !space.is_empty() && !name.is_empty() && !name.contains('/'))
+        .is_some_and(|(namespace, name)| !namespace.is_empty() && !name.is_empty() && !name.contains('/'))
 }
 
 fn parse(body: &[u8]) -> Option<Arc<Node>> {
@@ -53,7 +53,7 @@ fn text<'n>(root: Option<&'n Node>, path: &[&str]) -> Option<&'n str> {
     root?.at(path)?.text()
 }
 
-/// What kind of files a revision has.
+/// Classification of a revision's files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Contents {
     /// The resources that it sets on a Bridge.
@@ -64,9 +64,9 @@ pub struct Contents {
     pub is_collector: bool,
     /// Whether it defines Collector pipelines.
     pub has_pipelines: bool,
-    /// The first file that a Bridge cannot take.
+    /// The first file that a Bridge cannot accept.
     plain_file: Option<String>,
-    /// Whether it has a file that only a Bridge can take.
+    /// Whether it has a file that only a Bridge can accept.
     needs_bridge: bool,
 }
 
@@ -95,7 +95,7 @@ impl Contents {
         contents
     }
 
-    /// Why an agent must not be offered the revision.
+    /// Returns why the revision must not be offered to an agent.
     pub fn refusal(&self, is_bridge: bool) -> Option<String> {
         match &self.plain_file {
             Some(name) if is_bridge => Some(format!(
@@ -127,7 +127,7 @@ fn is_reporting(root: Option<&Node>) -> bool {
         .is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// What an operator asked a Bridge to do.
+/// The change that an operator requested on a Bridge.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Change {
     /// The resources to create or update.
@@ -142,7 +142,7 @@ impl Change {
     /// # Errors
     /// A resource is `listed` in the Bridge's health but was not reported, so the offer could not carry it.
     pub fn offer(&self, reported: &Files, listed: &BTreeSet<String>) -> Result<Files, String> {
-        if let Some(name) = listed.iter().find(|name| !reported.contains_key(*name) && !self.names(name)) {
+        if let Some(name) = listed.iter().find(|name| !reported.contains_key(*name) && !self.affects(name)) {
             return Err(format!(
                 "the Bridge lists {name} in its health but not in its effective configuration, so an offer could \
                  delete it; nothing is offered until the two agree"
@@ -154,11 +154,11 @@ impl Change {
 
     /// The reported resources that the change overwrites or deletes, in a form that can be offered again.
     pub fn replaced(&self, reported: &Files) -> Files {
-        let replaced = managed(reported).filter(|(name, _)| self.names(name));
+        let replaced = managed(reported).filter(|(name, _)| self.affects(name));
         replaced.map(|(name, file)| (name.clone(), resource::stripped(file, &[]))).collect()
     }
 
-    fn names(&self, name: &str) -> bool {
+    fn affects(&self, name: &str) -> bool {
         self.set.contains_key(name) || self.delete.contains(name)
     }
 }

@@ -1,7 +1,7 @@
-//! Checks the files of a configuration before anybody gets them: syntax first, then, for a Collector's configuration,
-//! whether its pipelines hold together. An error keeps it from being written; a warning is only said.
+//! Validates a configuration's files before they are delivered: syntax first, then pipeline consistency for a Collector
+//! configuration. Errors block saving. Warnings do not.
 
-use model::document::tree::{Node, ParseError, Place, Value};
+use model::document::tree::{Node, ParseError, Position, Value};
 use model::document::yaml::Budget;
 
 pub use model::document::Severity;
@@ -13,21 +13,18 @@ use super::{collector, document};
 
 pub(crate) mod typos;
 
-/// More problems than these are not told.
+/// Maximum number of problems reported.
 pub const MAX_PROBLEMS: usize = 200;
 
-/// Something that is wrong or odd.
+/// A validation error or warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// The name of the file.
     pub file: String,
-    /// From 1; 0: it is about the whole file.
+    /// 1-based line, or 0 for the whole file.
     pub line: u32,
-    /// In characters from 1; 0: it is about the whole line.
+    /// 1-based column in characters, or 0 for the whole line.
     pub column: u32,
-    /// How bad it is.
     pub severity: Severity,
-    /// What it is.
     pub message: String,
 }
 
@@ -38,12 +35,11 @@ impl From<&InvalidFiles> for Problem {
     }
 }
 
-/// What is wrong with these files, by file and line; at most [`MAX_PROBLEMS`]. Places in JSON are known for errors of
-/// its syntax only.
+/// Returns up to `MAX_PROBLEMS` problems, sorted by file and line. In JSON, only syntax errors have a position.
 pub fn check(files: &ConfigFiles) -> Vec<Problem> {
     let files: Vec<_> = files.in_merge_order().collect();
-    let mut found: Vec<(Place, Severity, String)> = Vec::new();
-    let (mut roots, mut remarks, mut budget) = (Vec::new(), Vec::new(), Budget::default());
+    let mut found: Vec<(Position, Severity, String)> = Vec::new();
+    let (mut roots, mut diagnostics, mut budget) = (Vec::new(), Vec::new(), Budget::default());
     let warning = |(place, message)| (place, Severity::Warning, message);
     for (number, file) in files.iter().enumerate() {
         found.extend(typos::references(&files, number).into_iter().map(warning));
@@ -53,24 +49,24 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
                     let message = "a second YAML document starts here; agents read only the first";
                     found.push((place, Severity::Warning, message.to_owned()));
                 }
-                if let Some((place, message)) = no_map(file, number, document.root.as_deref()) {
+                if let Some((place, message)) = non_map_warning(file, number, document.root.as_deref()) {
                     found.push((place, Severity::Warning, message.to_owned()));
                 }
                 match document.root {
                     // Each resource is a Collector of its own.
                     Some(root) if resource::is_resource(&root) => {
-                        remarks.extend(resource::remarks(&file.name, &root))
+                        diagnostics.extend(resource::diagnostics(&file.name, &root))
                     }
                     _ if file.name == crate::layers::VARIABLES_FILE => {}
                     root => roots.extend(root),
                 }
             }
-            Err(ParseError { place, reason }) => {
+            Err(ParseError { position: place, reason }) => {
                 found.push((place, Severity::Error, syntax_hint(file, place).map_or(reason, str::to_owned)))
             }
         }
     }
-    // What a broken file would have defined is not known, so nothing is said about what is missing.
+    // A broken file's definitions are unknown, so skip the checks for missing components.
     if !found.iter().any(|(_, severity, _)| *severity == Severity::Error) {
         let (root, overwrites) = merge(roots);
         // Other agents may read each file on its own.
@@ -78,13 +74,15 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
             found.extend(overwrites.iter().map(|it| (it.winner, Severity::Warning, overwritten(&files, it))));
         }
         match root {
-            Some(root) if collector::is_collector(&root) => remarks.extend(collector::remarks(&root, false)),
+            Some(root) if collector::is_collector(&root) => {
+                diagnostics.extend(collector::diagnostics(&root, false))
+            }
             root => found.extend(root.iter().flat_map(|root| typos::sections(root)).map(warning)),
         }
     }
-    for remark in remarks {
-        let severity = if remark.is_error { Severity::Error } else { Severity::Warning };
-        found.push((remark.place, severity, remark.message));
+    for diagnostic in diagnostics {
+        let severity = if diagnostic.is_error { Severity::Error } else { Severity::Warning };
+        found.push((diagnostic.place, severity, diagnostic.message));
     }
     // Warnings must not push an error off the list.
     found.sort_by_key(|(place, severity, _)| (*severity == Severity::Warning, *place));
@@ -94,7 +92,7 @@ pub fn check(files: &ConfigFiles) -> Vec<Problem> {
 }
 
 /// The cause of a syntax error, for common mistakes that the parser's message does not name.
-fn syntax_hint(file: &ConfigFile, place: Place) -> Option<&'static str> {
+fn syntax_hint(file: &ConfigFile, place: Position) -> Option<&'static str> {
     let line = file.body.lines().nth(place.line.checked_sub(1)? as usize).unwrap_or_default().trim_start();
     match file.format() {
         _ if line.starts_with("```") => Some("this line is a Markdown code fence; remove it"),
@@ -112,7 +110,7 @@ fn overwritten(files: &[&ConfigFile], Overwrite { path, loser, winner }: &Overwr
     fn name(file: &ConfigFile) -> &str {
         if file.name.is_empty() { "the unnamed file" } else { &file.name }
     }
-    let at = |place: &Place| files.get(usize::from(place.file)).map_or("", |file| name(file));
+    let at = |place: &Position| files.get(usize::from(place.file)).map_or("", |file| name(file));
     let order: Vec<_> =
         files.iter().filter(|file| file.format() != Format::Other).map(|file| name(file)).collect();
     format!(
@@ -123,17 +121,22 @@ fn overwritten(files: &[&ConfigFile], Overwrite { path, loser, winner }: &Overwr
     )
 }
 
-/// What to say of a structured file that holds no sections. Only a warning: other agents than Collectors may read it.
-fn no_map(file: &ConfigFile, number: usize, root: Option<&Node>) -> Option<(Place, &'static str)> {
-    let whole = Place { file: u16::try_from(number).unwrap_or(u16::MAX), line: 0, column: 0 };
-    let (place, what) = match (file.format(), root) {
+/// Returns a warning for a structured file that is not a map. It is not an error, since agents other than Collectors
+/// may read it.
+fn non_map_warning(
+    file: &ConfigFile,
+    number: usize,
+    root: Option<&Node>,
+) -> Option<(Position, &'static str)> {
+    let whole = Position { file: u16::try_from(number).unwrap_or(u16::MAX), line: 0, column: 0 };
+    let (place, value) = match (file.format(), root) {
         (Format::Other, _) => return None,
         (_, None) => return Some((whole, "the file is empty")),
-        (_, Some(root)) => (root.place, &root.value),
+        (_, Some(root)) => (root.position, &root.value),
     };
-    match what {
+    match value {
         Value::Map(_) => None,
-        _ if root.is_some_and(Node::is_nothing) => Some((whole, "the file is empty")),
+        _ if root.is_some_and(Node::is_null_or_empty) => Some((whole, "the file is empty")),
         Value::List(_) => {
             Some((place, "this is a list; a Collector reads a map with sections such as receivers"))
         }
@@ -144,12 +147,12 @@ fn no_map(file: &ConfigFile, number: usize, root: Option<&Node>) -> Option<(Plac
 }
 
 fn read(file: &ConfigFile, number: usize, budget: &mut Budget) -> Result<document::Document, ParseError> {
-    let is_untyped_resource = file.format() == Format::Other && resource::looks_like_one(file);
+    let is_untyped_resource = file.format() == Format::Other && resource::looks_like_resource(file);
     let format = if is_untyped_resource { Format::Yaml } else { file.format() };
     document::read(format, &file.body, u16::try_from(number).unwrap_or(u16::MAX), budget)
 }
 
-fn problem(files: &[&ConfigFile], (place, severity, message): (Place, Severity, String)) -> Problem {
+fn problem(files: &[&ConfigFile], (place, severity, message): (Position, Severity, String)) -> Problem {
     let file = files.get(usize::from(place.file)).map(|file| file.name.clone()).unwrap_or_default();
     Problem { file, line: place.line, column: place.column, severity, message }
 }

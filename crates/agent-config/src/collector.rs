@@ -1,21 +1,19 @@
-//! What a configuration of an OpenTelemetry Collector means: components by kind, and the pipelines that use them.
+//! The semantics of an OpenTelemetry Collector configuration: components by kind, and the pipelines that use them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::document::tree::{Entry, Node, Place, Value};
+use model::document::tree::{Entry, Node, Position, Value};
 pub use model::states::Area;
 
 use crate::check::typos::misspelling;
 
-/// Something to say about a configuration.
+/// A problem found in a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remark {
-    /// Where.
-    pub place: Place,
+pub struct Diagnostic {
+    pub place: Position,
     /// Whether a Collector would not start with it.
     pub is_error: bool,
-    /// What.
     pub message: String,
 }
 
@@ -29,7 +27,8 @@ pub(super) fn has_sections(root: &Node) -> bool {
     root.entries().iter().any(|entry| entry.key.split("::").next().is_some_and(is_section))
 }
 
-/// Whether a Collector encoded this. Until it has reported, its supervisor sends the merged files instead.
+/// Whether a Collector serialised this, with its defaults. Until it has reported, its supervisor sends the merged files
+/// instead.
 pub(super) fn has_defaults(root: &Node) -> bool {
     root.get("connectors").is_some() && root.at(&["service", "telemetry", "logs", "sampling"]).is_some()
 }
@@ -51,15 +50,16 @@ pub(super) fn components(root: &Node, area: Area) -> &[Entry] {
     area.section().and_then(|section| root.get(section)).map_or(&[], |section| section.entries())
 }
 
-/// The ids in a list of a pipeline or of `service.extensions`. What only the agent can resolve (`${…}`) is left out.
-pub(super) fn ids(list: Option<&Arc<Node>>) -> impl Iterator<Item = (&str, Place)> {
+/// Returns the IDs in a pipeline's list or in `service.extensions`, skipping `${…}` references that only the agent can
+/// resolve.
+pub(super) fn ids(list: Option<&Arc<Node>>) -> impl Iterator<Item = (&str, Position)> {
     let (one, many) = match list.map(|list| &list.value) {
         Some(Value::List(items)) => (None, items.as_slice()),
         Some(Value::Scalar(_)) => (list, [].as_slice()),
         Some(Value::Map(_)) | None => (None, [].as_slice()),
     };
-    let nodes = one.into_iter().chain(many).filter(|item| !item.is_nothing());
-    nodes.filter_map(|item| Some((item.text()?.trim(), item.place))).filter(|(id, _)| !is_template(id))
+    let nodes = one.into_iter().chain(many).filter(|item| !item.is_null_or_empty());
+    nodes.filter_map(|item| Some((item.text()?.trim(), item.position))).filter(|(id, _)| !is_template(id))
 }
 
 /// Whether a text holds something that only the agent can resolve, such as `${env:HOST}`.
@@ -67,40 +67,39 @@ pub(super) fn is_template(text: &str) -> bool {
     text.contains("${")
 }
 
-/// What a Collector, or its operator, would have to say about this configuration. `is_whole`: the agent has no
-/// local files that could complete it.
-pub fn remarks(root: &Node, is_whole: bool) -> Vec<Remark> {
+/// Validates a Collector configuration. `is_whole` means that the agent has no local files that could complete it.
+pub fn diagnostics(root: &Node, is_whole: bool) -> Vec<Diagnostic> {
     let Some(pipelines) = pipelines(root) else { return Vec::new() };
-    let mut review = Review { root, is_whole, used: BTreeMap::new(), remarks: Vec::new() };
-    review.top_level();
+    let mut validator = Validator { root, is_whole, used: BTreeMap::new(), diagnostics: Vec::new() };
+    validator.top_level();
     for pipeline in pipelines {
-        review.pipeline(pipeline);
+        validator.pipeline(pipeline);
     }
-    review.extensions();
-    review.unused();
-    review.remarks
+    validator.extensions();
+    validator.unused();
+    validator.diagnostics
 }
 
-struct Review<'a> {
+struct Validator<'a> {
     root: &'a Node,
     is_whole: bool,
-    /// Where ids are used: in pipelines by the list's name, extensions by theirs.
+    /// The IDs in use, by the name of the pipeline list, or under `extensions`.
     used: BTreeMap<&'static str, BTreeSet<&'a str>>,
-    remarks: Vec<Remark>,
+    diagnostics: Vec<Diagnostic>,
 }
 
-impl<'a> Review<'a> {
-    fn error(&mut self, place: Place, message: String) {
-        self.remarks.push(Remark { place, is_error: true, message });
+impl<'a> Validator<'a> {
+    fn error(&mut self, place: Position, message: String) {
+        self.diagnostics.push(Diagnostic { place, is_error: true, message });
     }
 
-    fn warning(&mut self, place: Place, message: String) {
-        self.remarks.push(Remark { place, is_error: false, message });
+    fn warning(&mut self, place: Position, message: String) {
+        self.diagnostics.push(Diagnostic { place, is_error: false, message });
     }
 
-    /// Something is missing that the agent's local files could supply.
-    fn missing(&mut self, place: Place, message: String) {
-        self.remarks.push(Remark { place, is_error: self.is_whole, message });
+    /// Reports a missing item. It is only a warning if the agent's local files could supply it.
+    fn missing(&mut self, place: Position, message: String) {
+        self.diagnostics.push(Diagnostic { place, is_error: self.is_whole, message });
     }
 
     fn top_level(&mut self) {
@@ -109,7 +108,7 @@ impl<'a> Review<'a> {
             let hint = misspelling(&entry.key, &sections).map(|word| format!("; did you mean {word}?"));
             let message =
                 format!("unknown Collector section {}{}", name(&entry.key), hint.unwrap_or_default());
-            self.warning(entry.place, message);
+            self.warning(entry.position, message);
         }
     }
 
@@ -118,12 +117,12 @@ impl<'a> Review<'a> {
         let signal = pipeline.key.split('/').next().unwrap_or_default().trim();
         if !["traces", "metrics", "logs", "profiles"].contains(&signal) {
             let message = format!("{title} has an unknown signal; use traces, metrics, logs or profiles");
-            self.warning(pipeline.place, message);
+            self.warning(pipeline.position, message);
         }
         for entry in pipeline.value.entries() {
             if let Some(word) = misspelling(&entry.key, &["receivers", "processors", "exporters"]) {
                 self.warning(
-                    entry.place,
+                    entry.position,
                     format!("unknown key {} in {title}; did you mean {word}?", name(&entry.key)),
                 );
             }
@@ -131,34 +130,34 @@ impl<'a> Review<'a> {
         for area in [Area::Receiver, Area::Processor, Area::Exporter] {
             let section = area.section().unwrap_or_default();
             let list = pipeline.value.get(section);
-            let is_empty = list.is_none_or(|list| list.is_nothing());
+            let is_empty = list.is_none_or(|list| list.is_null_or_empty());
             if is_empty && area != Area::Processor && !pipeline.value.text().is_some_and(is_template) {
                 // An absent list can come from the agent's local files; an empty one replaces theirs.
                 if list.is_none() && !self.is_whole && matches!(pipeline.value.value, Value::Map(_)) {
                     let message =
                         format!("{title} has no {section}; the agent's local files must supply them");
-                    self.warning(pipeline.place, message);
+                    self.warning(pipeline.position, message);
                 } else {
-                    self.error(pipeline.place, format!("{title} has no {section}"));
+                    self.error(pipeline.position, format!("{title} has no {section}"));
                 }
             }
-            self.uses(&title, area, list);
+            self.check_list(&title, area, list);
         }
     }
 
-    /// The components that a list names.
-    fn uses(&mut self, title: &str, area: Area, list: Option<&'a Arc<Node>>) {
+    /// Checks the components in one pipeline list.
+    fn check_list(&mut self, title: &str, area: Area, list: Option<&'a Arc<Node>>) {
         let section = area.section().unwrap_or_default();
-        let mut here = BTreeSet::new();
+        let mut listed = BTreeSet::new();
         for (id, place) in ids(list) {
-            if !here.insert(id) {
+            if !listed.insert(id) {
                 self.warning(place, format!("{title} lists {} twice", name(id)));
             }
             if !self.is_defined(area, id) {
                 self.missing(place, format!("{title} uses the {area} {}, which is not defined", name(id)));
             }
         }
-        self.used.entry(section).or_default().extend(here);
+        self.used.entry(section).or_default().extend(listed);
     }
 
     fn is_defined(&self, area: Area, id: &str) -> bool {
@@ -179,7 +178,7 @@ impl<'a> Review<'a> {
     fn extensions(&mut self) {
         let list = self.root.at(&["service"]).and_then(|service| service.get("extensions"));
         for (id, place) in ids(list) {
-            // A supervisor adds some of its own, so that this one may be right.
+            // A supervisor adds its own extensions, so this may be valid.
             if !self.is_defined(Area::Extension, id) {
                 self.missing(place, format!("the extension {} is not defined", name(id)));
             }
@@ -190,14 +189,14 @@ impl<'a> Review<'a> {
     fn unused(&mut self) {
         for area in Area::COMPONENTS {
             for entry in components(self.root, area) {
-                if let Some(message) = self.why_unused(area, &entry.key) {
-                    self.warning(entry.place, message);
+                if let Some(message) = self.unused_message(area, &entry.key) {
+                    self.warning(entry.position, message);
                 }
             }
         }
     }
 
-    fn why_unused(&self, area: Area, key: &str) -> Option<String> {
+    fn unused_message(&self, area: Area, key: &str) -> Option<String> {
         let id = key.trim();
         let is_used = |section: &str| self.used.get(section).is_some_and(|ids| ids.contains(id));
         match area {
@@ -217,7 +216,7 @@ impl<'a> Review<'a> {
     }
 }
 
-/// A name in a message: short, and in quotes when it could be misread.
+/// Formats a name for a message: truncated, and quoted if it could be misread.
 fn name(text: &str) -> String {
     let short: String = text.chars().take(64).collect();
     let is_plain = !short.is_empty() && short.chars().all(|c| c.is_alphanumeric() || "/_-.".contains(c));

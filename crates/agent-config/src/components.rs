@@ -35,7 +35,8 @@ impl Required {
         self.0.is_empty()
     }
 
-    /// What a build lacks, as `section/type`. `None`: its report is not laid out like a Collector's.
+    /// Returns the types that a build lacks, as `section/type`, or `None` if its report does not have a Collector's
+    /// layout.
     pub fn missing(&self, available: &AvailableComponents) -> Option<Vec<String>> {
         let sections = &available.components;
         Area::COMPONENTS.iter().find_map(|area| sections.get(area.section()?))?;

@@ -1,5 +1,5 @@
-//! The difference of two sets of files: of their lines, and of what it means to a Collector. Secrets are masked in
-//! both, and that two secrets differ is shown all the same.
+//! Line and semantic diffs of two sets of files. Secrets are masked in both, but a changed secret still shows as a
+//! change.
 
 use crate::redact::{AliasedSecrets, redact_file};
 pub use model::states::ChangeKind as Change;
@@ -16,73 +16,56 @@ pub use meaning::MAX_CHANGES;
 
 use super::collector::Area;
 
-/// What differs.
+/// The diff of two sets of files.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Difference {
     /// The files that differ, by name.
     pub files: Vec<FileDifference>,
-    /// The components and pipelines that differ; none when neither side is a Collector's configuration, or when a
-    /// side cannot be read.
+    /// The components and pipelines that differ. Empty if neither side is a Collector configuration, or if a side
+    /// cannot be parsed.
     pub changes: Vec<ComponentChange>,
 }
 
 /// One file that differs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileDifference {
-    /// Its name.
     pub name: String,
-    /// What happened to it.
     pub change: Change,
     /// Every line of both sides, in order.
     pub lines: Vec<Line>,
 }
 
-/// A line of one side or of both.
+/// A line of a diff.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// Where it is.
     pub kind: LineKind,
-    /// The line without its end, secrets masked.
+    /// The line without its terminator, secrets masked.
     pub text: String,
 }
 
-/// Where a line is, with its numbers from 1.
+/// The sides that a line appears on, with its 1-based line numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LineKind {
     /// On both sides.
-    Same {
-        /// Its number on the old side.
-        old: u32,
-        /// Its number on the new side.
-        new: u32,
-    },
+    Same { old: u32, new: u32 },
     /// On the new side.
-    Added {
-        /// Its number there.
-        new: u32,
-    },
+    Added { new: u32 },
     /// On the old side.
-    Removed {
-        /// Its number there.
-        old: u32,
-    },
+    Removed { old: u32 },
 }
 
 /// A component or pipeline that differs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ComponentChange {
-    /// What it is.
     pub area: Area,
-    /// Its name.
     pub name: String,
-    /// What happened to it.
     pub change: Change,
-    /// What differs in it, in words; empty unless it changed.
+    /// Description of the change. Empty for additions and removals.
     pub detail: String,
 }
 
 impl LineKind {
-    /// The word in the API.
+    /// Returns the name used in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Same { .. } => DiffLineKind::Same,
@@ -93,7 +76,7 @@ impl LineKind {
     }
 }
 
-/// What differs between two sets of files.
+/// Compares two sets of files.
 pub fn diff(from: &ConfigFiles, to: &ConfigFiles) -> Difference {
     let aliased = AliasedSecrets::of(from.iter().chain(to).map(|file| file.body.as_str()));
     let mut changes = meaning::changes(from, to);
@@ -116,12 +99,12 @@ fn files(from: &[ConfigFile], to: &[ConfigFile]) -> Vec<FileDifference> {
             (Some(_), None) => Change::Removed,
             (None, _) => Change::Added,
         };
-        let shown = |file: Option<&ConfigFile>| match file {
+        let masked = |file: Option<&ConfigFile>| match file {
             Some(file) => redact_file(&file.content_type, &file.body).text,
             None => String::new(),
         };
         let (old_body, new_body) = (old.map_or("", |file| &file.body), new.map_or("", |file| &file.body));
-        let lines = lines::lines((old_body, new_body), (&shown(old), &shown(new)));
+        let lines = lines::lines((old_body, new_body), (&masked(old), &masked(new)));
         differences.push(FileDifference { name: name.to_owned(), change, lines });
     }
     differences

@@ -1,32 +1,32 @@
-//! Files to trees: one file by its format, and several files as the one document that agents make of them.
+//! Parses files into trees: one file by its format, or several merged into one document as agents merge them.
 
 use std::sync::Arc;
 
 use model::document::go_yaml;
-use model::document::tree::{Node, ParseError, Place};
+use model::document::tree::{Node, ParseError, Position};
 use model::document::yaml::Budget;
 use model::document::{json, yaml};
 
 use super::files::Format;
 
-/// What a structured file says.
+/// A parsed file.
 #[derive(Debug, Default)]
 pub struct Document {
-    /// Its tree; `None` when it says nothing or is in no format that is read.
+    /// Its tree, or `None` if it is empty or in an unsupported format.
     pub root: Option<Arc<Node>>,
     /// Where a second document begins, which most agents ignore.
-    pub second: Option<Place>,
+    pub second: Option<Position>,
 }
 
-/// Reads a file. `number` goes into the places.
+/// Parses a file. `number` is the file index recorded in positions.
 pub fn read(format: Format, body: &str, number: u16, budget: &mut Budget) -> Result<Document, ParseError> {
     match format {
         Format::Yaml => {
-            let (yaml::Yaml { root, second, tags: _ }, left) = go_yaml::parse(body, |text| {
-                let mut left = budget.clone();
-                Ok((yaml::parse(text, number, &mut left)?, left))
+            let (yaml::Yaml { root, second, tags: _ }, remaining) = go_yaml::parse(body, |text| {
+                let mut remaining = budget.clone();
+                Ok((yaml::parse(text, number, &mut remaining)?, remaining))
             })?;
-            *budget = left;
+            *budget = remaining;
             Ok(Document { root, second })
         }
         Format::Json => Ok(Document { root: Some(json::parse(body, number)?), second: None }),
@@ -34,7 +34,7 @@ pub fn read(format: Format, body: &str, number: u16, budget: &mut Budget) -> Res
     }
 }
 
-/// Several trees, in merge order, as one: later ones win.
+/// Merges trees given in merge order. Later ones win.
 pub fn merge(roots: impl IntoIterator<Item = Arc<Node>>) -> Option<Arc<Node>> {
     super::merge::merge(roots).0
 }

@@ -1,6 +1,6 @@
-//! Drift: where an agent runs something else than it was given. What the agent adds is none, for supervisors and
-//! agents have parts of their own; and nothing is said about values that it masks or that only it can resolve.
-//! Collector configurations have their own comparison, in `report`; other documents are compared literally.
+//! Drift detection: where an agent's effective configuration differs from the offered one. Additions by the agent are
+//! not drift, since supervisors and agents add their own parts. Values that it masks or that only it can resolve are
+//! ignored. Collector configurations have their own comparison, in `report`. Other documents are compared literally.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -22,17 +22,17 @@ mod scalar;
 #[cfg(test)]
 mod tests;
 
-/// More places than these are not told.
+/// Maximum number of differences reported.
 pub const MAX_DRIFTS: usize = 100;
 
-/// A place where the agent runs something else.
+/// One difference between the offered and effective configurations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drift {
-    /// The keys that lead there, or the name of a file.
+    /// The key path, or a file name.
     pub path: String,
-    /// What it was given there, secrets masked.
+    /// The offered value, secrets masked.
     pub offered: String,
-    /// What it runs; `None` when it has nothing there.
+    /// The effective value, or `None` if it is absent.
     pub effective: Option<String>,
 }
 
@@ -50,11 +50,11 @@ fn has_secret_reference(node: &Node) -> bool {
         || node.entries().iter().any(|entry| has_secret_reference(&entry.value))
 }
 
-/// Where the effective configuration differs from the offered one; none: nowhere. `None`: it cannot be said, for the
-/// agent reports nothing, or something that cannot be read.
+/// Compares the effective configuration with the offered one. An empty list means no drift. Returns `None` if the agent
+/// reports nothing, or something that cannot be parsed.
 ///
-/// When the agent reports every offered file by its name, they are compared one by one. Else both sides are merged in the order of
-/// names, as supervisors do before they start an agent.
+/// If the agent reports every offered file by name, files are compared one by one. Otherwise both sides are merged in
+/// name order, as supervisors do before they start an agent.
 pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Drift>> {
     let effective = &effective.config_map;
     if effective.is_empty() {
@@ -62,29 +62,31 @@ pub fn drift(offered: &ConfigFiles, effective: &AgentConfigMap) -> Option<Vec<Dr
     }
     let contents = offered.iter().all(|file| file.name.contains('/')).then(|| Contents::of(offered));
     if let Some(contents) = contents.filter(|it| it.refusal(true).is_none() && it.refusal(false).is_some()) {
-        return resources(offered, &contents, effective).map(|drifts| shown(drifts, offered, effective));
+        return resources(offered, &contents, effective).map(|drifts| sanitize(drifts, offered, effective));
     }
     let mut drifts = Vec::new();
     // With `reports_raw_config` a Collector adds its configuration as written, which shows more.
     let is_raw = effective.keys().eq(["", "raw"]) && offered.iter().all(|file| file.name != "raw");
     let mut compared = effective.clone();
     compared.retain(|name, _| !is_raw || name == "raw");
-    for (given, runs) in pairs(offered, &compared)? {
-        match (given.as_deref(), runs.as_deref()) {
-            (Some(given), Some(runs)) if given.same(runs) => {}
-            (Some(given), runs) if has_sections(given) => drifts.extend(report::compare(given, runs, is_raw)),
-            (given, runs) => {
+    for (expected, actual) in pairs(offered, &compared)? {
+        match (expected.as_deref(), actual.as_deref()) {
+            (Some(expected), Some(actual)) if expected.is_equivalent(actual) => {}
+            (Some(expected), actual) if has_sections(expected) => {
+                drifts.extend(report::compare(expected, actual, is_raw))
+            }
+            (expected, actual) => {
                 Comparison { drifts: &mut drifts, path: Vec::new(), has_defaults: false }
-                    .documents(given, runs);
+                    .documents(expected, actual);
             }
         }
     }
     drifts.extend(plain_files(offered, effective));
-    Some(shown(drifts, offered, effective))
+    Some(sanitize(drifts, offered, effective))
 }
 
-/// The first drifts, without the secrets that reach them through YAML aliases.
-fn shown(
+/// Truncates the list, and masks secrets that reach it through YAML aliases.
+fn sanitize(
     mut drifts: Vec<Drift>,
     offered: &ConfigFiles,
     effective: &BTreeMap<String, AgentConfigFile>,
@@ -93,8 +95,8 @@ fn shown(
     if !drifts.is_empty() {
         let reported = effective.values().filter_map(|file| std::str::from_utf8(&file.body).ok());
         let aliased = AliasedSecrets::of(offered.iter().map(|file| file.body.as_str()).chain(reported));
-        let shown = drifts.iter_mut().flat_map(|it| it.effective.iter_mut().chain([&mut it.offered]));
-        shown.for_each(|text| aliased.mask(text));
+        let values = drifts.iter_mut().flat_map(|it| it.effective.iter_mut().chain([&mut it.offered]));
+        values.for_each(|text| aliased.mask(text));
     }
     drifts
 }
@@ -108,44 +110,48 @@ fn resources(
     let spec = |body: &[u8]| Some(crate::yaml::parse(body).ok()??.get("spec").cloned());
     let mut drifts = Vec::new();
     for file in offered {
-        let runs = effective.get(&file.name);
+        let actual = effective.get(&file.name);
         if contents.deletions.contains(&file.name) {
             let (path, offered) = (file.name.clone(), "deleted".to_owned());
-            drifts.extend(runs.map(|_| Drift { path, offered, effective: Some("present".to_owned()) }));
+            drifts.extend(actual.map(|_| Drift { path, offered, effective: Some("present".to_owned()) }));
             continue;
         }
-        let (given, runs) = (spec(file.body.as_bytes())?, runs.map_or(Some(None), |runs| spec(&runs.body))?);
+        let (expected, actual) =
+            (spec(file.body.as_bytes())?, actual.map_or(Some(None), |actual| spec(&actual.body))?);
         let path = vec![file.name.as_str(), "spec"];
         Comparison { drifts: &mut drifts, path, has_defaults: true }
-            .documents(given.as_deref(), runs.as_deref());
+            .documents(expected.as_deref(), actual.as_deref());
     }
     Some(drifts)
 }
 
-/// What is to be compared with what, of the files that can be read.
+/// Pairs the offered and effective documents of the structured files.
 fn pairs(offered: &ConfigFiles, effective: &BTreeMap<String, AgentConfigFile>) -> Option<Vec<(Root, Root)>> {
     let structured: Vec<_> = offered.in_merge_order().filter(|file| file.format() != Format::Other).collect();
-    let (mut given, mut runs) = (Budget::default(), Budget::default());
+    let (mut expected, mut actual) = (Budget::default(), Budget::default());
     if structured.iter().all(|file| effective.contains_key(&file.name)) {
         let pair = |file: &&ConfigFile| {
-            let given = read_offered(file, &mut given)?;
-            let runs = read_effective(&file.name, effective.get(&file.name)?, &mut runs)?;
-            Some((document::merge(given), document::merge(runs)))
+            let expected = read_offered(file, &mut expected)?;
+            let actual = read_effective(&file.name, effective.get(&file.name)?, &mut actual)?;
+            Some((document::merge(expected), document::merge(actual)))
         };
         return structured.iter().map(pair).collect();
     }
     if !structured.is_empty() && effective.iter().all(|(name, file)| is_other(name, file)) {
         return None;
     }
-    let given: Option<Vec<_>> = structured.iter().map(|file| read_offered(file, &mut given)).collect();
-    let runs: Option<Vec<_>> =
-        effective.iter().map(|(name, file)| read_effective(name, file, &mut runs)).collect();
-    Some(vec![(document::merge(given?.into_iter().flatten()), document::merge(runs?.into_iter().flatten()))])
+    let expected: Option<Vec<_>> = structured.iter().map(|file| read_offered(file, &mut expected)).collect();
+    let actual: Option<Vec<_>> =
+        effective.iter().map(|(name, file)| read_effective(name, file, &mut actual)).collect();
+    Some(vec![(
+        document::merge(expected?.into_iter().flatten()),
+        document::merge(actual?.into_iter().flatten()),
+    )])
 }
 
 type Root = Option<Arc<Node>>;
 
-/// `None`: it cannot be read. It was checked when it was written, so this build knows less than that one.
+/// Returns `None` if parsing fails. Files are validated on write, so a newer build must have stored it.
 pub(crate) fn read_offered(file: &ConfigFile, budget: &mut Budget) -> Option<Root> {
     document::read(file.format(), &file.body, 0, budget).ok().map(|document| document.root)
 }
@@ -163,20 +169,20 @@ fn is_other(name: &str, file: &AgentConfigFile) -> bool {
     Format::of(name, &file.content_type) == Format::Other
 }
 
-/// Files in other formats, byte for byte. One that is missing says something only about an agent that reports by name.
+/// Compares files in other formats byte for byte. A missing file is drift only if the agent reports files by name.
 fn plain_files<'a>(
     offered: &'a ConfigFiles,
     effective: &'a BTreeMap<String, AgentConfigFile>,
 ) -> impl Iterator<Item = Drift> + 'a {
     let reports_by_name = offered.iter().any(|file| effective.contains_key(&file.name));
     offered.iter().filter(|file| file.format() == Format::Other).filter_map(move |file| {
-        let runs = match effective.get(&file.name) {
-            Some(runs) if runs.body == file.body.as_bytes() => return None,
+        let actual = match effective.get(&file.name) {
+            Some(actual) if actual.body == file.body.as_bytes() => return None,
             None if !reports_by_name => return None,
-            runs => runs.map(|runs| format!("{} bytes", runs.body.len())),
+            actual => actual.map(|actual| format!("{} bytes", actual.body.len())),
         };
         let path = file.name.chars().take(MAX_SHOWN).collect();
-        Some(Drift { path, offered: format!("{} bytes", file.body.len()), effective: runs })
+        Some(Drift { path, offered: format!("{} bytes", file.body.len()), effective: actual })
     })
 }
 
@@ -191,26 +197,26 @@ impl<'a> Comparison<'a, '_> {
     fn documents(&mut self, offered: Option<&'a Node>, effective: Option<&'a Node>) {
         match (offered, effective) {
             (Some(offered), Some(effective)) => self.nodes(offered, effective),
-            (Some(offered), None) => self.found(offered, None),
+            (Some(offered), None) => self.record(offered, None),
             (None, _) => {}
         }
     }
 
     fn nodes(&mut self, offered: &'a Node, effective: &'a Node) {
-        let is_default = self.has_defaults && offered.is_nothing();
-        if self.drifts.len() >= MAX_DRIFTS || is_default || agrees(&self.path, offered, effective) {
+        let is_default = self.has_defaults && offered.is_null_or_empty();
+        if self.drifts.len() >= MAX_DRIFTS || is_default || nodes_match(&self.path, offered, effective) {
             return;
         }
-        let (Value::Map(given), Value::Map(runs)) = (&offered.value, &effective.value) else {
-            return self.found(offered, Some(effective));
+        let (Value::Map(expected), Value::Map(actual)) = (&offered.value, &effective.value) else {
+            return self.record(offered, Some(effective));
         };
-        let runs = index(runs);
-        for entry in given {
+        let actual = index(actual);
+        for entry in expected {
             self.path.push(&entry.key);
-            match runs.get(entry.key.as_str()) {
+            match actual.get(entry.key.as_str()) {
                 Some(found) => self.nodes(&entry.value, &found.value),
                 None if self.is_omitted(&entry.value) => {}
-                None => self.found(&entry.value, None),
+                None => self.record(&entry.value, None),
             }
             self.path.pop();
         }
@@ -219,54 +225,57 @@ impl<'a> Comparison<'a, '_> {
     /// Whether a Bridge leaves this value out of a resource: Go omits empty fields, but not the keys of a component.
     fn is_omitted(&self, offered: &Node) -> bool {
         let is_component = matches!(self.path[..], [_, _, "config", section, _, ..] if section != "service");
-        let is_empty = offered.is_nothing() || matches!(offered.text(), Some("" | "false" | "0"));
+        let is_empty = offered.is_null_or_empty() || matches!(offered.text(), Some("" | "false" | "0"));
         self.has_defaults && is_empty && !is_component
     }
 
-    fn found(&mut self, offered: &Node, effective: Option<&Node>) {
+    fn record(&mut self, offered: &Node, effective: Option<&Node>) {
         if self.drifts.len() < MAX_DRIFTS {
             self.drifts.push(Drift::new(&self.path, offered, effective));
         }
     }
 }
 
-/// Whether what runs is what was given, as far as the agent lets us see it.
-fn agrees(path: &[&str], offered: &Node, effective: &Node) -> bool {
-    if offered.is_nothing() && effective.is_nothing() {
+/// Whether the effective value matches the offered one, as far as the agent's report shows.
+fn nodes_match(path: &[&str], offered: &Node, effective: &Node) -> bool {
+    if offered.is_null_or_empty() && effective.is_null_or_empty() {
         return true;
     }
     match (&offered.value, &effective.value) {
-        (Value::Scalar(given), _) if is_template(&given.text) => true,
-        (Value::Scalar(given), Value::Scalar(runs)) => {
-            given.same(runs) || is_mask(&runs.text) || is_escape(&given.text, &runs.text)
+        (Value::Scalar(expected), _) if is_template(&expected.text) => true,
+        (Value::Scalar(expected), Value::Scalar(actual)) => {
+            expected.is_equivalent(actual) || is_mask(&actual.text) || is_escape(&expected.text, &actual.text)
         }
-        (_, Value::Scalar(runs)) => is_mask(&runs.text),
-        // A supervisor names extensions of its own beside those that it was given.
-        (Value::List(given), Value::List(runs)) if path == ["service", "extensions"] => {
-            let runs: HashSet<_> = runs.iter().filter_map(|id| id.text()).collect();
-            given.iter().all(|id| id.text().is_some_and(|id| runs.contains(id) || is_template(id)))
+        (_, Value::Scalar(actual)) => is_mask(&actual.text),
+        // A supervisor adds its own extensions to the offered ones.
+        (Value::List(expected), Value::List(actual)) if path == ["service", "extensions"] => {
+            let actual: HashSet<_> = actual.iter().filter_map(|id| id.text()).collect();
+            expected.iter().all(|id| id.text().is_some_and(|id| actual.contains(id) || is_template(id)))
         }
-        (Value::List(given), Value::List(runs)) => {
-            given.len() == runs.len() && given.iter().zip(runs).all(|(given, runs)| agrees(&[], given, runs))
+        (Value::List(expected), Value::List(actual)) => {
+            expected.len() == actual.len()
+                && expected.iter().zip(actual).all(|(expected, actual)| nodes_match(&[], expected, actual))
         }
-        // Inside a list there is no path to tell, so a map there is compared as a whole.
-        (Value::Map(given), Value::Map(runs)) if path.is_empty() => {
-            let index = index(runs);
-            given.iter().all(|given| {
-                index.get(given.key.as_str()).is_some_and(|runs| agrees(&[], &given.value, &runs.value))
+        // List items have no path to report, so a map in a list is compared as a whole.
+        (Value::Map(expected), Value::Map(actual)) if path.is_empty() => {
+            let index = index(actual);
+            expected.iter().all(|expected| {
+                index
+                    .get(expected.key.as_str())
+                    .is_some_and(|actual| nodes_match(&[], &expected.value, &actual.value))
             })
         }
         _ => false,
     }
 }
 
-/// Whether a Collector makes this of that: `$$` is a dollar sign for it.
-fn is_escape(given: &str, runs: &str) -> bool {
-    given.contains("$$") && given.replace("$$", "$") == runs
+/// Whether `actual` is `expected` after the Collector has unescaped `$$` to `$`.
+fn is_escape(expected: &str, actual: &str) -> bool {
+    expected.contains("$$") && expected.replace("$$", "$") == actual
 }
 
-/// Whether a text stands for a secret that the agent does not show: a word for it in brackets, stars, or a URL whose
-/// password is one of these or what Go writes there.
+/// Whether a value is a placeholder for a hidden secret: a bracketed word, asterisks, or a URL whose password is one of
+/// these or Go's `xxxxx`.
 fn is_mask(text: &str) -> bool {
     let text = text.trim();
     let inner = text.trim_matches(|c: char| "<>[](){}*".contains(c));

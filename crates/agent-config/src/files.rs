@@ -1,48 +1,44 @@
-//! The files of a configuration and their rules. What is inside them is [`super::check`](mod@super::check)'s matter.
+//! A configuration's set of files, with limits on names and sizes. `check` validates their contents.
 
 use bytes::Bytes;
 use opamp_proto::hash::config_hash;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 
-/// The most files of one configuration.
+/// Maximum number of files in a configuration.
 pub const MAX_FILES: usize = 64;
-/// The most bytes of all names and bodies together.
+/// Maximum total size of all names and bodies, in bytes.
 pub const MAX_BYTES: usize = 1 << 20;
-/// The longest name, in bytes.
+/// Maximum length of a file name, in bytes.
 pub const MAX_NAME: usize = 255;
-/// The longest content type, in bytes.
+/// Maximum length of a content type, in bytes.
 pub const MAX_CONTENT_TYPE: usize = 127;
 
-/// One file.
+/// A configuration file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigFile {
-    /// Its name; one file may have none.
+    /// The file name. One file may have an empty name.
     pub name: String,
     /// Its MIME type.
     pub content_type: String,
-    /// Its text.
     pub body: String,
 }
 
-/// What the text of a file is written in.
+/// The syntax of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// YAML.
     Yaml,
-    /// JSON.
     Json,
-    /// Something that is only compared byte for byte.
+    /// Any other format, which is only compared byte for byte.
     Other,
 }
 
-/// All files of a configuration, by name. They keep the rules.
+/// The validated files of a configuration, sorted by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigFiles(Vec<ConfigFile>);
 
-/// Why files make no configuration.
+/// Why a set of files is not a valid configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFiles {
-    /// There is no file.
     #[error("a configuration needs at least one file")]
     None,
     /// More than [`MAX_FILES`].
@@ -51,48 +47,46 @@ pub enum InvalidFiles {
     /// More than [`MAX_BYTES`].
     #[error("a configuration can have at most {MAX_BYTES} bytes, got {0}")]
     TooLarge(usize),
-    /// A name that breaks a rule.
+    /// An invalid file name.
     #[error("invalid file name {file:?}: {rule}")]
     Name {
-        /// The name, cut to 64 characters.
+        /// The name, truncated to 64 characters.
         file: String,
-        /// The rule.
         rule: &'static str,
     },
-    /// Two files with one name.
+    /// Two files with the same name.
     #[error("duplicate file name {0:?}")]
-    Twice(String),
-    /// A content type that is none.
+    Duplicate(String),
+    /// An invalid content type.
     #[error("the content type of {0:?} must be 1 to {MAX_CONTENT_TYPE} visible ASCII characters")]
     ContentType(String),
 }
 
 impl InvalidFiles {
-    /// The name of the file that is wrong; `None` when it is all of them together.
+    /// Returns the name of the invalid file, or `None` if the error concerns the whole set.
     pub fn file(&self) -> Option<&str> {
         match self {
-            Self::Name { file, .. } | Self::Twice(file) | Self::ContentType(file) => Some(file),
+            Self::Name { file, .. } | Self::Duplicate(file) | Self::ContentType(file) => Some(file),
             Self::None | Self::TooMany(_) | Self::TooLarge(_) => None,
         }
     }
 }
 
 impl ConfigFile {
-    /// A file. Without a content type it has the one that its name suggests.
+    /// Creates a file. The content type defaults to the one that its name suggests.
     pub fn new(name: impl Into<String>, content_type: Option<String>, body: impl Into<String>) -> Self {
         let name = name.into();
         let content_type = content_type.unwrap_or_else(|| default_content_type(&name).to_owned());
         Self { name, content_type, body: body.into() }
     }
 
-    /// What its text is written in.
     pub fn format(&self) -> Format {
         Format::of(&self.name, &self.content_type)
     }
 }
 
 impl Format {
-    /// The format by the content type, and where an agent gave none by the name.
+    /// Determines the format from the content type, or from the name if the content type is empty.
     pub fn of(name: &str, content_type: &str) -> Self {
         let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         match essence.as_str() {
@@ -108,7 +102,7 @@ impl Format {
     }
 }
 
-/// The content type of a file that was given none.
+/// Infers a content type from a file name.
 fn default_content_type(name: &str) -> &'static str {
     let lower = name.to_ascii_lowercase();
     if name.is_empty() || lower.ends_with(".yaml") || lower.ends_with(".yml") {
@@ -121,7 +115,7 @@ fn default_content_type(name: &str) -> &'static str {
 }
 
 impl ConfigFiles {
-    /// Files that keep the rules, by name.
+    /// Validates the files and sorts them by name.
     pub fn try_new(files: impl IntoIterator<Item = ConfigFile>) -> Result<Self, InvalidFiles> {
         let mut files: Vec<_> = files.into_iter().collect();
         match files.len() {
@@ -139,12 +133,12 @@ impl ConfigFiles {
         }
         files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         if let Some(pair) = files.windows(2).find(|pair| pair[0].name == pair[1].name) {
-            return Err(InvalidFiles::Twice(shown(&pair[0].name)));
+            return Err(InvalidFiles::Duplicate(truncated(&pair[0].name)));
         }
         Ok(Self(files))
     }
 
-    /// The files, by name.
+    /// Iterates over the files in name order.
     pub fn iter(&self) -> std::slice::Iter<'_, ConfigFile> {
         self.0.iter()
     }
@@ -160,12 +154,12 @@ impl ConfigFiles {
         &self.0
     }
 
-    /// The files, by name.
+    /// Returns the files in name order.
     pub fn into_vec(self) -> Vec<ConfigFile> {
         self.0
     }
 
-    /// What is offered to an agent (CFG-21). The same files give the same bytes.
+    /// Converts the files to an OpAMP config map (CFG-21). The encoding is deterministic.
     pub fn to_wire(&self) -> AgentConfigMap {
         let config_map = self.0.iter().map(|file| {
             let ConfigFile { name, content_type, body } = file;
@@ -199,13 +193,13 @@ impl<'a> IntoIterator for &'a ConfigFiles {
     }
 }
 
-/// Agents write these names below a directory of theirs, so none may lead out of it on any system.
+/// Agents write these files under their own directory, so no name may escape it on any platform.
 fn check_name(name: &str) -> Result<(), InvalidFiles> {
     let rule = if name.len() > MAX_NAME {
         "it is longer than 255 bytes"
     } else if name.chars().any(char::is_control) {
         "it has a control character"
-    } else if model::name::seen(name).is_err() {
+    } else if model::name::check_visible(name).is_err() {
         "it has a non-printable character"
     } else if name.starts_with('/') {
         "it begins with a slash"
@@ -216,17 +210,17 @@ fn check_name(name: &str) -> Result<(), InvalidFiles> {
     } else {
         return Ok(());
     };
-    Err(InvalidFiles::Name { file: shown(name), rule })
+    Err(InvalidFiles::Name { file: truncated(name), rule })
 }
 
 fn check_content_type(file: &ConfigFile) -> Result<(), InvalidFiles> {
     let text = &file.content_type;
-    let is_good =
+    let is_valid =
         (1..=MAX_CONTENT_TYPE).contains(&text.len()) && text.bytes().all(|byte| matches!(byte, 0x20..=0x7e));
-    if is_good { Ok(()) } else { Err(InvalidFiles::ContentType(shown(&file.name))) }
+    if is_valid { Ok(()) } else { Err(InvalidFiles::ContentType(truncated(&file.name))) }
 }
 
-fn shown(name: &str) -> String {
+fn truncated(name: &str) -> String {
     name.chars().take(64).collect()
 }
 
@@ -238,23 +232,23 @@ mod tests {
         ConfigFile::new(name, None, "a: 1\n")
     }
 
-    fn refused(name: &str, rule: &'static str) {
+    fn assert_rejected(name: &str, rule: &'static str) {
         let error = ConfigFiles::try_new([file("a"), file(name)]).unwrap_err();
-        let shown = name.chars().take(64).collect::<String>();
-        assert_eq!(error, InvalidFiles::Name { file: shown.clone(), rule });
-        assert_eq!(error.file(), Some(shown.as_str()));
+        let truncated = name.chars().take(64).collect::<String>();
+        assert_eq!(error, InvalidFiles::Name { file: truncated.clone(), rule });
+        assert_eq!(error.file(), Some(truncated.as_str()));
     }
 
     #[test]
     fn a_name_that_could_leave_the_agents_directory_is_refused() {
-        refused("/etc/passwd", "it begins with a slash");
-        refused("../a", "it has a \"..\" component");
-        refused("a/..", "it has a \"..\" component");
-        refused("a\\b", "it has a backslash");
-        refused("a\0b", "it has a control character");
-        refused("a\u{202e}b", "it has a non-printable character");
-        refused("a\u{85}b", "it has a control character");
-        refused(&"é".repeat(128), "it is longer than 255 bytes");
+        assert_rejected("/etc/passwd", "it begins with a slash");
+        assert_rejected("../a", "it has a \"..\" component");
+        assert_rejected("a/..", "it has a \"..\" component");
+        assert_rejected("a\\b", "it has a backslash");
+        assert_rejected("a\0b", "it has a control character");
+        assert_rejected("a\u{202e}b", "it has a non-printable character");
+        assert_rejected("a\u{85}b", "it has a control character");
+        assert_rejected(&"é".repeat(128), "it is longer than 255 bytes");
         for name in ["", "..a", "a..b", "...", "a/b.yaml", "ä"] {
             assert!(ConfigFiles::try_new([file(name), file("b")]).is_ok(), "{name}");
         }
@@ -269,7 +263,10 @@ mod tests {
         assert!(ConfigFiles::try_new([large.clone()]).is_ok());
         let large = ConfigFile { name: "a".to_owned(), ..large };
         assert_eq!(ConfigFiles::try_new([large]), Err(InvalidFiles::TooLarge(MAX_BYTES + 1)));
-        assert_eq!(ConfigFiles::try_new([file("a"), file("a")]), Err(InvalidFiles::Twice("a".to_owned())));
+        assert_eq!(
+            ConfigFiles::try_new([file("a"), file("a")]),
+            Err(InvalidFiles::Duplicate("a".to_owned()))
+        );
     }
 
     #[test]
@@ -300,10 +297,10 @@ mod tests {
 
     #[test]
     fn cfg_21_the_hash_does_not_depend_on_the_order_of_files() {
-        let forth = ConfigFiles::try_new([file("a"), file("b")]).unwrap();
-        let back = ConfigFiles::try_new([file("b"), file("a")]).unwrap();
-        assert_eq!(forth.hash(), back.hash());
-        assert_eq!(forth, back);
-        assert_ne!(forth.hash(), ConfigFiles::try_new([file("a")]).unwrap().hash());
+        let forward = ConfigFiles::try_new([file("a"), file("b")]).unwrap();
+        let reversed = ConfigFiles::try_new([file("b"), file("a")]).unwrap();
+        assert_eq!(forward.hash(), reversed.hash());
+        assert_eq!(forward, reversed);
+        assert_ne!(forward.hash(), ConfigFiles::try_new([file("a")]).unwrap().hash());
     }
 }

@@ -12,7 +12,7 @@ use crate::bridge::resource;
 use crate::collector::{self, Area};
 use crate::{ConfigFiles, document, drift};
 
-/// The most pipelines in a graph, and the most components in one list of a pipeline.
+/// Maximum number of pipelines in a graph, and of components in one pipeline list.
 pub const MAX_ITEMS: usize = 200;
 /// Longer names are truncated.
 const MAX_NAME: usize = 256;
@@ -22,20 +22,18 @@ const MAX_NAME: usize = 256;
 pub struct Component {
     /// Such as `otlp/backend`.
     pub id: String,
-    /// Its kind.
     pub area: Area,
-    /// What the revision does to it.
+    /// How the revision changes it.
     pub mark: Option<Mark>,
 }
 
-/// One pipeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pipeline {
     /// Such as `traces/backend`.
     pub name: String,
-    /// The Kubernetes resource that has it, as `NAMESPACE/NAME`.
+    /// The Kubernetes resource that contains it, as `NAMESPACE/NAME`.
     pub resource: Option<String>,
-    /// What the revision does to it.
+    /// How the revision changes it.
     pub mark: Option<Mark>,
     /// Its receivers, processors and exporters.
     pub lists: [Vec<Component>; 3],
@@ -73,18 +71,19 @@ pub fn of_effective(config: &AgentConfigMap) -> Vec<Pipeline> {
     graph(&side, &side)
 }
 
-/// The graphs of a Bridge's resources. One that a revision no longer names is kept, and so is not drawn as removed.
+/// Returns the graphs of a Bridge's resources. A resource that the new revision omits is kept, so it is not marked as
+/// removed.
 fn of_resources(new: &BTreeMap<&str, Arc<Node>>, old: &BTreeMap<&str, Arc<Node>>) -> Vec<Pipeline> {
     let one = |name: &&str| {
-        let [now, before] = [new, old].map(|side| resource::config(side.get(name)?));
+        let [current, before] = [new, old].map(|side| resource::config(side.get(name)?));
         let resource = Some(name.chars().take(MAX_NAME).collect::<String>());
-        let pipelines = graph(&Side::of(now.as_deref()), &Side::of(before.as_deref()));
+        let pipelines = graph(&Side::of(current.as_deref()), &Side::of(before.as_deref()));
         pipelines.into_iter().map(move |pipeline| Pipeline { resource: resource.clone(), ..pipeline })
     };
     new.keys().flat_map(one).take(MAX_ITEMS).collect()
 }
 
-/// One configuration.
+/// One side of a comparison.
 struct Side<'a> {
     pipelines: &'a [Entry],
     settings: HashMap<(Area, &'a str), &'a Arc<Node>>,
@@ -107,25 +106,28 @@ impl<'a> Side<'a> {
 }
 
 fn graph(new: &Side<'_>, old: &Side<'_>) -> Vec<Pipeline> {
-    let differs = |(key, now): &(&(Area, &str), &&Arc<Node>)| {
-        old.settings.get(*key).is_none_or(|before| !Arc::ptr_eq(before, now) && !before.same(now))
+    let differs = |(key, current): &(&(Area, &str), &&Arc<Node>)| {
+        old.settings
+            .get(*key)
+            .is_none_or(|before| !Arc::ptr_eq(before, current) && !before.is_equivalent(current))
     };
     let changed: HashSet<_> = new.settings.iter().filter(differs).map(|(key, _)| *key).collect();
-    let (now, before) = (index(new.pipelines), index(old.pipelines));
-    let removed = old.pipelines.iter().filter(|entry| !now.contains_key(entry.key.as_str()));
+    let (current, before) = (index(new.pipelines), index(old.pipelines));
+    let removed = old.pipelines.iter().filter(|entry| !current.contains_key(entry.key.as_str()));
     let pipeline = |entry: &Entry| {
-        let sides = [&now, &before].map(|side| side.get(entry.key.as_str()).copied());
+        let sides = [&current, &before].map(|side| side.get(entry.key.as_str()).copied());
         let mut reordered = false;
         let lists = [Area::Receiver, Area::Processor, Area::Exporter].map(|list| {
-            let [now, before] = sides.map(|entry| ids(entry, list));
-            reordered |= list == Area::Processor && now != before;
-            let kept = now.iter().map(|id| {
+            let [current, before] = sides.map(|entry| ids(entry, list));
+            reordered |= list == Area::Processor && current != before;
+            let present = current.iter().map(|id| {
                 let area = new.area(list, id);
                 let is_changed = changed.contains(&(area, *id)).then_some(Mark::Changed);
                 component(id, area, if before.contains(id) { is_changed } else { Some(Mark::Added) })
             });
-            let gone = before.iter().filter(|id| !now.contains(id));
-            kept.chain(gone.map(|id| component(id, old.area(list, id), Some(Mark::Removed))))
+            let dropped = before.iter().filter(|id| !current.contains(id));
+            present
+                .chain(dropped.map(|id| component(id, old.area(list, id), Some(Mark::Removed))))
                 .collect::<Vec<_>>()
         });
         let mark = match sides {
@@ -163,7 +165,7 @@ service:
     metrics: {receivers: [spanmetrics], exporters: [debug]}
 ";
 
-    fn drawn(after: &str, before: Option<&str>) -> Vec<String> {
+    fn render(after: &str, before: Option<&str>) -> Vec<String> {
         let files = |text| ConfigFiles::try_new([ConfigFile::new("a.yaml", None, text)]).unwrap();
         let mark = |mark: Option<Mark>| mark.map_or_else(String::new, |mark| format!("({})", mark.as_str()));
         let line = |pipeline: &Pipeline| {
@@ -180,9 +182,9 @@ service:
             "traces receiver:otlp receiver:zipkin processor:filter processor:batch exporter:otlp connector:spanmetrics",
             "metrics connector:spanmetrics exporter:debug",
         ];
-        assert_eq!(drawn(BEFORE, None), expected);
-        assert_eq!(drawn(BEFORE, Some(BEFORE)), expected);
-        assert_eq!(drawn("worker_processes: 4", None), [""; 0]);
+        assert_eq!(render(BEFORE, None), expected);
+        assert_eq!(render(BEFORE, Some(BEFORE)), expected);
+        assert_eq!(render("worker_processes: 4", None), [""; 0]);
     }
 
     #[test]
@@ -195,8 +197,8 @@ service:
             "logs(added) connector:spanmetrics(added) exporter:debug(added)",
             "metrics(removed) connector:spanmetrics(removed) exporter:debug(removed)",
         ];
-        assert_eq!(drawn(&after, Some(BEFORE)), expected);
-        let reordered = drawn(&BEFORE.replace("[filter, batch]", "[batch, filter]"), Some(BEFORE));
+        assert_eq!(render(&after, Some(BEFORE)), expected);
+        let reordered = render(&BEFORE.replace("[filter, batch]", "[batch, filter]"), Some(BEFORE));
         assert!(reordered[0].starts_with("traces(changed) ") && reordered[1].starts_with("metrics "));
     }
 }

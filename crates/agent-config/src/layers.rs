@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::document::Severity;
-use model::document::tree::{Entry, Meaning, Node, Value};
+use model::document::tree::{Entry, Node, ResolvedScalar, Value};
 
 use crate::collector::has_sections;
 use crate::merge::merge;
@@ -16,7 +16,7 @@ use crate::{ConfigFile, ConfigFiles, Format, Problem, document, yaml};
 /// The file in which a configuration sets variables and redirects secrets.
 pub const VARIABLES_FILE: &str = "muster-variables.yaml";
 
-/// What [`VARIABLES_FILE`] says.
+/// The contents of `VARIABLES_FILE`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Values {
     /// The values of `${var:KEY}`. They take precedence over labels.
@@ -25,7 +25,7 @@ pub struct Values {
     pub secrets: BTreeMap<String, String>,
 }
 
-/// Something that two parts set differently.
+/// A setting or file that two parts set differently.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
     /// The setting or the file.
@@ -61,13 +61,15 @@ impl Values {
         };
         let root = yaml::parse(file.body.as_bytes()).map_err(|message| problem(0, &message))?;
         for section in root.iter().flat_map(|root| root.entries()) {
-            let is_map = section.value.is_nothing() || !section.value.entries().is_empty();
+            let is_map = section.value.is_null_or_empty() || !section.value.entries().is_empty();
             let (to, is_secret) = match section.key.as_str() {
                 "variables" if is_map => (&mut values.variables, false),
                 "secrets" if is_map => (&mut values.secrets, true),
-                _ => return Err(problem(section.place.line, "expected the maps `variables` and `secrets`")),
+                _ => {
+                    return Err(problem(section.position.line, "expected the maps `variables` and `secrets`"));
+                }
             };
-            for Entry { key, place, value } in section.value.entries() {
+            for Entry { key, position: place, value } in section.value.entries() {
                 let value = match value.text() {
                     Some(name) if is_secret && is_name(key) && is_name(name) => name,
                     _ if is_secret => return Err(problem(place.line, "expected two secret names: OLD: NEW")),
@@ -86,7 +88,7 @@ pub fn delivered(files: &ConfigFiles) -> Option<ConfigFiles> {
     ConfigFiles::try_new(files.iter().filter(|file| file.name != VARIABLES_FILE).cloned()).ok()
 }
 
-/// Whether agents cannot get these files as they are.
+/// Whether these files must be rendered before agents can get them.
 pub fn needs_rendering(files: &ConfigFiles) -> bool {
     template::has_variables(files) || files.iter().any(|file| file.name == VARIABLES_FILE)
 }
@@ -97,7 +99,7 @@ fn parse(file: &ConfigFile, part: usize) -> Option<Arc<Node>> {
     document::read(format, &file.body, u16::try_from(part).ok()?, &mut Default::default()).ok()?.root
 }
 
-/// Composes the parts, the weakest first. The error is for operators.
+/// Composes the parts, given lowest priority first. The error is meant for operators.
 pub fn compose(parts: &[&ConfigFiles]) -> Result<Composed, String> {
     let mut composed = Composed::default();
     let (mut variables, mut secrets, mut all) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
@@ -163,15 +165,15 @@ fn merge_roots(roots: impl Iterator<Item = Arc<Node>>, conflicts: &mut Vec<Confl
     })
 }
 
-/// Leaves out the keys without a value that `earlier` has. A bare `processors:` must not remove another team's.
+/// Drops null keys that `earlier` also has. A bare `processors:` must not remove another team's processors.
 fn without_blanks(later: &Arc<Node>, earlier: &Node) -> Arc<Node> {
     let Value::Map(entries) = &later.value else { return later.clone() };
     let kept = entries.iter().filter_map(|entry| match (earlier.get(&entry.key), &entry.value.value) {
-        (Some(_), Value::Scalar(scalar)) if scalar.meaning() == Meaning::Null => None,
+        (Some(_), Value::Scalar(scalar)) if scalar.resolve() == ResolvedScalar::Null => None,
         (Some(old), _) => Some(Entry { value: without_blanks(&entry.value, old), ..entry.clone() }),
         (None, _) => Some(entry.clone()),
     });
-    Arc::new(Node::new(later.place, Value::Map(kept.collect())))
+    Arc::new(Node::new(later.position, Value::Map(kept.collect())))
 }
 
 /// What a configuration contributes: its Collector components and pipelines, its values, and its other files.

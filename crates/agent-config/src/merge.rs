@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use model::document::tree::{Entry, Node, Place, Value, index};
+use model::document::tree::{Entry, Node, Position, Value, index};
 use model::document::yaml::MAX_DEPTH;
 
 use super::collector::has_sections;
@@ -17,14 +17,14 @@ const MAX_EXPANDED_BYTES: usize = 16 << 20;
 #[derive(Debug)]
 pub(super) struct Overwrite {
     pub(super) path: String,
-    pub(super) loser: Place,
-    pub(super) winner: Place,
+    pub(super) loser: Position,
+    pub(super) winner: Position,
 }
 
 /// Merges trees that are given in merge order, and lists what was overwritten.
 pub(super) fn merge(roots: impl IntoIterator<Item = Arc<Node>>) -> (Option<Arc<Node>>, Vec<Overwrite>) {
     let mut overwrites = Vec::new();
-    let is_null = |root: &Node| root.text().is_some() && root.is_nothing();
+    let is_null = |root: &Node| root.text().is_some() && root.is_null_or_empty();
     let roots = roots.into_iter().filter(|root| !is_null(root)).map(expand_paths);
     let root = roots.reduce(|earlier, later| join(&mut Vec::new(), &earlier, &later, &mut overwrites));
     (root, overwrites)
@@ -60,18 +60,18 @@ fn join<'a>(
             Value::Map(entries)
         }
         _ => {
-            let is_lost = !path.is_empty() && !earlier.is_nothing() && !earlier.same(later);
+            let is_lost = !path.is_empty() && !earlier.is_null_or_empty() && !earlier.is_equivalent(later);
             if is_lost && overwrites.len() < super::check::MAX_PROBLEMS {
                 overwrites.push(Overwrite {
                     path: path_text(path),
-                    loser: earlier.place,
-                    winner: later.place,
+                    loser: earlier.position,
+                    winner: later.position,
                 });
             }
             return Arc::clone(later);
         }
     };
-    Arc::new(Node::new(earlier.place, value))
+    Arc::new(Node::new(earlier.position, value))
 }
 
 /// Rewrites `a::b: 1` as `a: {b: 1}` in a Collector configuration. Other agents' keys stay as they are.
@@ -80,7 +80,7 @@ fn expand_paths(root: Arc<Node>) -> Arc<Node> {
         return root;
     }
     let mut budget = MAX_EXPANDED_BYTES;
-    nest(root.place, keyed(&root).collect(), 0, &mut budget).unwrap_or(root)
+    nest(root.position, keyed(&root).collect(), 0, &mut budget).unwrap_or(root)
 }
 
 /// An entry and the part of its key that is still to be expanded.
@@ -91,7 +91,7 @@ fn keyed(map: &Node) -> impl Iterator<Item = Keyed<'_>> {
 }
 
 /// Groups entries by the first segment of their keys. `None`: the result would be too deep or too large.
-fn nest(place: Place, entries: Vec<Keyed<'_>>, depth: usize, budget: &mut usize) -> Option<Arc<Node>> {
+fn nest(place: Position, entries: Vec<Keyed<'_>>, depth: usize, budget: &mut usize) -> Option<Arc<Node>> {
     if depth > MAX_DEPTH {
         return None;
     }
@@ -112,10 +112,10 @@ fn nest(place: Place, entries: Vec<Keyed<'_>>, depth: usize, budget: &mut usize)
     let mut nested = Vec::new();
     for (head, first) in order {
         let value = match groups.remove(head).filter(|children| !children.is_empty()) {
-            Some(children) => nest(first.value.place, children, depth + 1, budget)?,
+            Some(children) => nest(first.value.position, children, depth + 1, budget)?,
             None => Arc::clone(&first.value),
         };
-        nested.push(Entry { key: head.to_owned(), place: first.place, value });
+        nested.push(Entry { key: head.to_owned(), position: first.position, value });
     }
     Some(Arc::new(Node::new(place, Value::Map(nested))))
 }

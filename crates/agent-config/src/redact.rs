@@ -1,11 +1,10 @@
-//! Masks the secrets of a configuration before anyone sees it (S18). Effective configurations come in every
-//! form an agent likes, so nothing is parsed to a tree and written again: the text keeps its shape, and only
-//! the places of secret values are replaced.
+//! Masks the secrets in a configuration before it is shown (S18). Effective configurations come in any format, so
+//! nothing is parsed and re-serialised: the text keeps its layout, and only the spans of secret values are replaced.
 //!
-//! `lines` reads YAML's block style, `flow` its flow style and JSON, `xml` tags, `directives` lines of other forms,
-//! [`names`] says which keys are secret, and `anywhere` is the net below them: what gives a secret away wherever it
-//! stands, and `aliases` follows YAML aliases to their anchors. Junk is never an error.
-//! Not found: secrets under keys that do not sound like one.
+//! `lines` scans YAML block style, `flow` YAML flow style and JSON, `xml` tags, and `directives` other line-based
+//! formats. `names` decides which keys are secret. `anywhere` is the fallback for patterns that reveal a secret in any
+//! context, and `aliases` follows YAML aliases to their anchors. Malformed input is never an error. Secrets under keys
+//! that do not look sensitive are not detected.
 
 use std::ops::Range;
 
@@ -22,25 +21,25 @@ pub mod names;
 mod tests;
 mod xml;
 
-/// What a masked value reads as. A plain scalar of YAML, so that masked YAML stays YAML.
+/// The replacement for a masked value. It is a plain YAML scalar, so masked YAML stays valid.
 pub const MASK: &str = "<redacted>";
 
 /// A text without its secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Redacted {
-    /// The text; it has the same lines and the same keys.
+    /// The masked text, with the same lines and keys.
     pub text: String,
-    /// How many places were masked.
+    /// Number of masked spans.
     pub masked: usize,
 }
 
-/// Masks the secrets of a configuration in YAML, JSON, XML or a `key = value` form, and of any text beside them.
+/// Masks the secrets in a YAML, JSON, XML or `key = value` configuration, and in any surrounding text.
 pub fn redact(text: &str) -> Redacted {
     marks(text, false).apply()
 }
 
-/// Masks the secrets of a file. What its type does not call YAML or JSON is also read line by line, where the first
-/// word may be a key.
+/// Masks the secrets in a file. Unless its content type is YAML or JSON, it is also scanned line by line, with the
+/// first word as a possible key.
 pub fn redact_file(content_type: &str, text: &str) -> Redacted {
     let mut marks = marks(text, false);
     let content_type = content_type.to_ascii_lowercase();
@@ -104,74 +103,73 @@ impl AliasedSecrets {
         for text in texts.filter(|text| text.contains('&')).map(normalize) {
             let mut marks = Marks::new(&text);
             lines::scan(&text, false, &mut marks);
-            let direct = marks.places.len();
+            let direct = marks.spans.len();
             aliases::scan(&text, &mut marks);
             // A value is shown shortened, and with other escapes than in its file.
-            let parts = marks.places[direct..].iter().filter_map(|place| {
-                text[place.clone()].split(['\\', '"', '\'', '\t']).find(|part| !part.is_empty())
+            let parts = marks.spans[direct..].iter().filter_map(|span| {
+                text[span.clone()].split(['\\', '"', '\'', '\t']).find(|part| !part.is_empty())
             });
             prefixes.extend(parts.map(|part| part.chars().take(12).collect()));
         }
         Self(prefixes)
     }
 
-    /// Masks all of `shown` if it contains one of them.
-    pub(crate) fn mask(&self, shown: &mut String) {
-        if self.0.iter().any(|prefix| shown.contains(prefix)) {
-            MASK.clone_into(shown);
+    /// Masks all of `output` if it contains one of these values.
+    pub(crate) fn mask(&self, output: &mut String) {
+        if self.0.iter().any(|prefix| output.contains(prefix)) {
+            MASK.clone_into(output);
         }
     }
 }
 
-/// The places to mask. They may overlap; a place of several lines is masked line by line.
+/// The spans to mask. They may overlap. A multi-line span is masked line by line.
 struct Marks<'t> {
     text: &'t str,
-    places: Vec<Range<usize>>,
+    spans: Vec<Range<usize>>,
 }
 
 impl<'t> Marks<'t> {
     fn new(text: &'t str) -> Self {
-        Self { text, places: Vec::new() }
+        Self { text, spans: Vec::new() }
     }
 
     /// Adds what `scan` finds in a copy of the text that has the same byte offsets.
     fn include(&mut self, copy: &str, scan: impl Fn(&str, &mut Marks<'_>)) {
         let mut found = Marks::new(copy);
         scan(copy, &mut found);
-        self.places.append(&mut found.places);
+        self.spans.append(&mut found.spans);
     }
 
-    /// Marks a place, without the blanks around each of its lines. A secret reference is not a secret and stays.
-    fn add(&mut self, place: Range<usize>) {
-        let rest = &self.text[place.start..];
+    /// Marks a span, excluding the whitespace around each of its lines. Secret references are not masked.
+    fn add(&mut self, span: Range<usize>) {
+        let rest = &self.text[span.start..];
         let value = ["Bearer ", "Basic "].iter().find_map(|scheme| rest.strip_prefix(scheme)).unwrap_or(rest);
-        if leading_reference(value)
-            .is_some_and(|(_, length)| place.len() <= rest.len() - value.len() + length)
+        if leading_reference(value).is_some_and(|(_, length)| span.len() <= rest.len() - value.len() + length)
         {
             return;
         }
-        let mut start = place.start;
-        for line in self.text[place].split_inclusive('\n') {
+        let mut start = span.start;
+        for line in self.text[span].split_inclusive('\n') {
             let from = start + (line.len() - line.trim_start().len());
             let to = start + line.trim_end().len();
             if from < to {
-                self.places.push(from..to);
+                self.spans.push(from..to);
             }
             start += line.len();
         }
     }
 
     fn apply(mut self) -> Redacted {
-        self.places.sort_unstable_by_key(|place| (place.start, place.end));
+        self.spans.sort_unstable_by_key(|span| (span.start, span.end));
         let (mut text, mut done, mut masked) = (String::with_capacity(self.text.len()), 0, 0);
-        let mut places = self.places.into_iter().peekable();
-        while let Some(mut place) = places.next() {
-            while let Some(next) = places.next_if(|next| next.start <= place.end) {
-                place.end = place.end.max(next.end);
+        let mut spans = self.spans.into_iter().peekable();
+        while let Some(mut span) = spans.next() {
+            while let Some(next) = spans.next_if(|next| next.start <= span.end) {
+                span.end = span.end.max(next.end);
             }
-            text.push_str(&self.text[done..place.start]);
+            text.push_str(&self.text[done..span.start]);
             text.push_str(MASK);
-            done = place.end;
+            done = span.end;
             masked += 1;
         }
         text.push_str(&self.text[done..]);

@@ -1,8 +1,8 @@
-//! The offer that returns a Collector to a configuration that did not come from this server. The empty map cannot do
-//! that: the upstream supervisor stops its Collector for it, even if local files define pipelines.
+//! Builds the offer that returns a Collector to a configuration that did not come from this server. The empty map
+//! cannot do that: the upstream supervisor stops its Collector for it, even if local files define pipelines.
 //!
-//! Only a configuration as it was written can be offered again. A Collector's own report is its Go structs encoded again,
-//! which loses settings such as scrapers, operators, sampling policies and `enabled: false`.
+//! Only a configuration as it was written can be offered again. A Collector's own report is its re-serialised Go
+//! structs, which loses settings such as scrapers, operators, sampling policies and `enabled: false`.
 
 use model::document::tree::Node;
 use opamp_proto::wire::AgentConfigFile;
@@ -17,14 +17,14 @@ pub fn local_only() -> Option<ConfigFiles> {
     ConfigFiles::try_new([ConfigFile::new("", None, "{}\n")]).ok()
 }
 
-/// What to offer to an agent to make it run its `effective` configuration again. `is_remote`: some server gave it that
-/// one. `None` if it runs no pipelines, or if the report is masked or lossy and its local files cannot replace it.
+/// Returns the offer that restores an agent's `effective` configuration. `is_remote` means that it came from a server.
+/// Returns `None` if it has no pipelines, or if the report is masked or lossy and local files cannot replace it.
 pub fn restore(effective: &Files, is_remote: bool) -> Option<ConfigFiles> {
     let parse = |file: &AgentConfigFile| yaml::parse(&file.body).ok().flatten();
     // With `reports_raw_config` a Collector adds its configuration as written.
     let raw = effective.get("raw").filter(|_| effective.contains_key("")).and_then(parse);
     let root = raw.clone().or_else(|| crate::document::merge(effective.values().filter_map(parse)));
-    let root = root.filter(|root| collects(root))?;
+    let root = root.filter(|root| has_real_pipeline(root))?;
     let endpoint = root.at(&["extensions", "opamp", "server", "ws", "endpoint"]).and_then(Node::text);
     let is_supervised =
         endpoint.is_some_and(|url| url.contains("//127.0.0.1:") || url.contains("//localhost:"));
@@ -32,7 +32,7 @@ pub fn restore(effective: &Files, is_remote: bool) -> Option<ConfigFiles> {
     let files = if has_defaults(&root) || (is_supervised && !is_remote) {
         None
     } else if is_supervised {
-        // The supervisor adds these anew at each start.
+        // The supervisor adds these again at each start.
         let owned = ["server", "instance_uid", "ppid", "capabilities"];
         let root = owned.iter().fold(root, |root, key| yaml::remove(&root, &["extensions", "opamp", key]));
         single(&yaml::remove(&root, &["service", "telemetry", "resource"]))
@@ -46,7 +46,7 @@ pub fn restore(effective: &Files, is_remote: bool) -> Option<ConfigFiles> {
 }
 
 /// Whether there is a pipeline besides the placeholder that a supervisor runs without a configuration.
-fn collects(root: &Node) -> bool {
+fn has_real_pipeline(root: &Node) -> bool {
     let is_nop =
         |ids: Option<&Node>| ids.is_some_and(|ids| ids.items().iter().all(|id| id.text() == Some("nop")));
     pipelines(root).unwrap_or_default().iter().any(|pipeline| {

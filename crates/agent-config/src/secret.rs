@@ -1,6 +1,6 @@
-//! Secret references in configurations. [`render`] replaces `${secret:NAME}` with the value for an offer, and
-//! [`Scrubber`] removes the values from whatever agents report back. Guessing at unknown secrets is [`crate::redact`].
-//! [`template`] does the same substitution for values that differ between agents.
+//! Secret references in configurations. `render` replaces `${secret:NAME}` with the value for an offer, and `Scrubber`
+//! removes the values from whatever agents report back. `crate::redact` masks unknown secrets heuristically. `template`
+//! does the same substitution for values that differ between agents.
 
 mod scalars;
 mod scrub;
@@ -17,13 +17,13 @@ use crate::files::MAX_BYTES;
 use crate::{ConfigFile, ConfigFiles, Format, Problem, document};
 
 pub use scrub::Scrubber;
-use template::{Hole, Reference, Syntax};
+use template::{Placeholder, Reference, Syntax};
 
 /// How a reference starts.
 const PREFIX: &str = "${secret:";
-/// The longest name, in bytes.
+/// Maximum length of a secret name, in bytes.
 const MAX_NAME: usize = 63;
-/// The longest value, in bytes.
+/// Maximum size of a secret value, in bytes.
 pub const MAX_VALUE: usize = 64 << 10;
 /// The naming rule, for error messages.
 pub const NAME_RULE: &str =
@@ -59,23 +59,23 @@ pub fn render<'v>(
     files: &ConfigFiles,
     mut lookup: impl FnMut(&str) -> Option<&'v str>,
 ) -> Result<ConfigFiles, Problem> {
-    let mut renderer = Renderer { lookup: &mut lookup, budget: MAX_BYTES, holes: None };
+    let mut renderer = Renderer { lookup: &mut lookup, budget: MAX_BYTES, placeholders: None };
     let mut rendered = files.clone().into_vec();
     for file in &mut rendered {
-        file.body = renderer.located(file)?;
+        file.body = renderer.render_file(file)?;
     }
     ConfigFiles::try_new(rendered).map_err(|error| Problem::from(&error))
 }
 
-/// A byte offset and what is wrong there.
+/// A byte offset and an error message.
 type Located = (usize, String);
 
 struct Renderer<'l, 'v> {
     lookup: &'l mut dyn FnMut(&str) -> Option<&'v str>,
     /// How many more bytes of values may be inserted.
     budget: usize,
-    /// Set while a template is made: references, variables included, are then listed here and marked in the text.
-    holes: Option<Vec<Hole>>,
+    /// Set while building a template. References, including variables, are then collected here and marked in the text.
+    placeholders: Option<Vec<Placeholder>>,
 }
 
 fn invalid_reference() -> String {
@@ -85,13 +85,13 @@ fn invalid_reference() -> String {
 impl Renderer<'_, '_> {
     /// The offsets in `text` at which a reference may start.
     fn starts<'t>(&self, text: &'t str) -> impl Iterator<Item = usize> + use<'t> {
-        let with_variables = self.holes.is_some();
+        let with_variables = self.placeholders.is_some();
         let is_start =
             move |rest: &str| rest.starts_with(PREFIX) || (with_variables && Reference::starts(rest));
         text.match_indices("${").map(|(at, _)| at).filter(move |at| is_start(&text[*at..]))
     }
 
-    fn located(&mut self, file: &ConfigFile) -> Result<String, Problem> {
+    fn render_file(&mut self, file: &ConfigFile) -> Result<String, Problem> {
         if self.starts(&file.body).next().is_none() {
             return Ok(file.body.clone());
         }
@@ -130,10 +130,10 @@ impl Renderer<'_, '_> {
         }
         let first = self.starts(body).next().unwrap_or(0);
         let unsupported = || {
-            let what = if body[first..].starts_with(PREFIX) { "secret" } else { "variable" };
+            let kind = if body[first..].starts_with(PREFIX) { "secret" } else { "variable" };
             (
                 first,
-                format!("cannot insert a {what} into this YAML; put the reference in a double-quoted string"),
+                format!("cannot insert a {kind} into this YAML; put the reference in a double-quoted string"),
             )
         };
         let mut all = scalars::parse(body).ok_or_else(unsupported)?;
@@ -164,11 +164,11 @@ impl Renderer<'_, '_> {
             }
             let (reference, length) = Reference::parse(&text[at..]).map_err(|message| (at, message))?;
             if before.rsplit_once("${").is_some_and(|(_, open)| !open.contains(['}', '"', '\n'])) {
-                let what = noun(&text[at..at + length]);
-                return Err((at, format!("{what} cannot be nested in another ${{…}}; move it out")));
+                let kind = noun(&text[at..at + length]);
+                return Err((at, format!("{kind} cannot be nested in another ${{…}}; move it out")));
             }
-            if let Some(holes) = &mut self.holes {
-                holes.push(Hole { reference, syntax, is_whole: false });
+            if let Some(placeholders) = &mut self.placeholders {
+                placeholders.push(Placeholder { reference, syntax, is_whole: false });
                 out.push_str(before);
                 out.push(template::MARK);
                 done = at + length;

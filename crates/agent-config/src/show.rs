@@ -1,18 +1,20 @@
-//! Values of a configuration in one line for people, secrets masked and long ones cut. It is never read back.
+//! Formats configuration values on one line for display, with secrets masked and long values truncated. The output is
+//! never parsed.
 
-use model::document::tree::{Meaning, Node, Scalar, Value};
+use model::document::tree::{Node, ResolvedScalar, Scalar, Value};
 
 use crate::redact::names::{Secrecy, holds_headers, is_harmless_header, secrecy, secrecy_under};
 use crate::redact::{MASK, redact};
 
-/// The longest value that is shown, in characters.
+/// Maximum length of a displayed value, in characters.
 pub const MAX_SHOWN: usize = 300;
-/// How much of a value is written before it is masked and cut. A secret that begins behind it is not shown at all.
+/// Maximum bytes of a value that are formatted before masking and truncation. A secret that starts later is not shown
+/// at all.
 const MAX_WRITTEN: usize = 16 << 10;
 
-/// The value at a path, without its secrets. `path` is every key above it.
+/// Formats a value with its secrets masked. `path` lists all keys that lead to it.
 pub fn masked(path: &[&str], node: &Node) -> String {
-    let Some((key, above)) = path.split_last() else { return cut(&redact(&flow(node)).text) };
+    let Some((key, above)) = path.split_last() else { return truncate(&redact(&flow(node)).text) };
     let is_scalar = matches!(node.value, Value::Scalar(_));
     let is_secret = above.iter().any(|key| secrecy(key) == Secrecy::All)
         || match secrecy_under(above.last().unwrap_or(&""), key) {
@@ -21,16 +23,16 @@ pub fn masked(path: &[&str], node: &Node) -> String {
             Secrecy::None => false,
         }
         || above.last().is_some_and(|above| holds_headers(above) && !is_harmless_header(key));
-    if is_secret && !node.is_nothing() {
+    if is_secret && !node.is_null_or_empty() {
         return MASK.to_owned();
     }
-    // With its key before it, as the net for secrets expects it.
+    // Prefix the key, which the redaction needs as context.
     let key = quoted(key) + ": ";
     let line = redact(&format!("{key}{}", flow(node))).text;
-    cut(line.strip_prefix(&key).unwrap_or(MASK))
+    truncate(line.strip_prefix(&key).unwrap_or(MASK))
 }
 
-/// The keys of a path as one text.
+/// Joins the keys of a path.
 pub fn path_text(path: &[&str]) -> String {
     let mut text = String::new();
     for key in path {
@@ -46,7 +48,7 @@ pub fn path_text(path: &[&str]) -> String {
     text
 }
 
-/// A value in YAML's flow style. What comes after [`MAX_WRITTEN`] bytes is left out.
+/// Formats a value in YAML flow style, stopping after `MAX_WRITTEN` bytes.
 fn flow(node: &Node) -> String {
     let mut text = String::new();
     write(node, &mut text);
@@ -86,14 +88,14 @@ fn write(node: &Node, out: &mut String) {
     }
 }
 
-/// A text of several lines may be a configuration of its own, whose secrets only its lines show.
+/// A multi-line string may be an embedded configuration, whose secrets can only be found line by line.
 fn scalar_text(scalar: &Scalar) -> String {
     let text: &str = &scalar.text[..scalar.text.floor_char_boundary(MAX_WRITTEN)];
     if text.contains('\n') {
         return quoted(&redact(text).text);
     }
-    let looks_like_another = Scalar { text: text.to_owned(), is_text: false };
-    let needs_quotes = scalar.is_text && !matches!(looks_like_another.meaning(), Meaning::Text(_));
+    let unquoted = Scalar { text: text.to_owned(), is_text: false };
+    let needs_quotes = scalar.is_text && !matches!(unquoted.resolve(), ResolvedScalar::Text(_));
     if needs_quotes || !is_plain(text) { quoted(text) } else { text.to_owned() }
 }
 
@@ -102,7 +104,7 @@ fn key_text(key: &str) -> String {
     if key.is_empty() || !is_plain(key) { quoted(key) } else { key.to_owned() }
 }
 
-/// Whether a text reads as itself without quotes inside a flow collection.
+/// Whether a string needs no quotes inside a flow collection.
 fn is_plain(text: &str) -> bool {
     !text.starts_with(|c: char| c.is_whitespace() || "-?&*!|>'\"%@`#".contains(c))
         && !text.ends_with([' ', ':'])
@@ -128,8 +130,8 @@ fn quoted(text: &str) -> String {
     out
 }
 
-/// At most [`MAX_SHOWN`] characters.
-fn cut(text: &str) -> String {
+/// Truncates to `MAX_SHOWN` characters.
+fn truncate(text: &str) -> String {
     match text.char_indices().nth(MAX_SHOWN) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_reads_back_by_eye() {
+    fn ambiguous_path_segments_are_quoted() {
         assert_eq!(
             path_text(&["exporters", "otlp/b", "a.b", ""]),
             r#"exporters.otlp/b."a.b".."#.replace("..", ".\"\"")

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use model::document::tree::{Entry, Meaning, Node, Place, Scalar, Value};
+use model::document::tree::{Entry, Node, Position, ResolvedScalar, Scalar, Value};
 use model::document::yaml::Budget;
 
 use crate::{Format, document};
@@ -16,15 +16,15 @@ const MAX_PRINTED: usize = 16 << 20;
 pub fn parse(bytes: &[u8]) -> Result<Option<Arc<Node>>, String> {
     let text = std::str::from_utf8(bytes).map_err(|_| "invalid UTF-8; save the file as UTF-8")?;
     let document = document::read(Format::Yaml, text, 0, &mut Budget::default())
-        .map_err(|error| format!("line {}: invalid YAML: {error}", error.place.line))?;
-    match document.root.filter(|root| !root.is_nothing()) {
+        .map_err(|error| format!("line {}: invalid YAML: {error}", error.position.line))?;
+    match document.root.filter(|root| !root.is_null_or_empty()) {
         Some(root) if root.entries().is_empty() => Err("expected a YAML map at the top level".to_owned()),
         root => Ok(root),
     }
 }
 
 fn node(value: Value) -> Arc<Node> {
-    Arc::new(Node::new(Place::default(), value))
+    Arc::new(Node::new(Position::default(), value))
 }
 
 /// A string that the Collector takes literally.
@@ -37,14 +37,12 @@ pub fn plain(text: impl ToString) -> Arc<Node> {
     node(Value::Scalar(Scalar { text: text.to_string(), is_text: false }))
 }
 
-/// A list of these items.
 pub fn list(items: impl IntoIterator<Item = Arc<Node>>) -> Arc<Node> {
     node(Value::List(items.into_iter().collect()))
 }
 
-/// A map of these entries.
 pub fn map<'a>(entries: impl IntoIterator<Item = (&'a str, Arc<Node>)>) -> Arc<Node> {
-    let entry = |(key, value): (&str, _)| Entry { key: key.to_owned(), place: Place::default(), value };
+    let entry = |(key, value): (&str, _)| Entry { key: key.to_owned(), position: Position::default(), value };
     node(Value::Map(entries.into_iter().map(entry).collect()))
 }
 
@@ -77,7 +75,7 @@ fn write_node(text: &mut String, node: &Node, indent: usize) -> Result<(), Strin
         return Err(format!("the merged configuration exceeds {} MiB", MAX_PRINTED >> 20));
     }
     match &node.value {
-        Value::Scalar(scalar) if scalar.meaning() == Meaning::Null => text.push_str(" null"),
+        Value::Scalar(scalar) if scalar.resolve() == ResolvedScalar::Null => text.push_str(" null"),
         Value::Scalar(scalar) => {
             text.push(' ');
             write_scalar(text, scalar);
@@ -106,7 +104,7 @@ fn write_node(text: &mut String, node: &Node, indent: usize) -> Result<(), Strin
 
 fn write_scalar(text: &mut String, scalar: &Scalar) {
     let unquoted = Scalar { text: scalar.text.clone(), is_text: false };
-    let is_string = matches!(unquoted.meaning(), Meaning::Text(_));
+    let is_string = matches!(unquoted.resolve(), ResolvedScalar::Text(_));
     let is_word = scalar.text.chars().all(|c| c.is_ascii_alphanumeric() || "_./+-".contains(c));
     let is_name = is_word && is_string && scalar.text.starts_with(|c: char| c.is_ascii_alphabetic());
     // Go reads more spellings of numbers and dates than we do, so an unquoted word stays unquoted.
@@ -154,7 +152,7 @@ mod tests {
                     b: |\n  line \"one\"\n  \\two\n'200': [[1], {c: \"\\t\\u2028\\x7f é\"}]\n";
         let printed = reprint(text);
         let (before, after) = (parse(text.as_bytes()).unwrap(), parse(printed.as_bytes()).unwrap());
-        assert!(before.unwrap().same(&after.unwrap()), "{printed}");
+        assert!(before.unwrap().is_equivalent(&after.unwrap()), "{printed}");
         assert!(printed.contains("- 017\n  - \"017\""), "{printed}");
     }
 

@@ -1,9 +1,9 @@
-//! Docker Compose projects on a host, and taking them over.
+//! Docker Compose projects on a host, and their adoption.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// In a deploy request: take over a project that Docker Compose runs. Requires a host that permits host access.
+/// In a deploy request: adopt a project that Docker Compose runs. Requires a host that permits host access.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -38,7 +38,7 @@ pub struct ComposeProject {
     pub directory: String,
     /// The names of its containers.
     pub containers: Vec<String>,
-    /// How many of them run.
+    /// Number of running containers.
     pub running: usize,
     /// The named volumes that they mount.
     pub volumes: Vec<String>,

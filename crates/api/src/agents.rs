@@ -1,4 +1,4 @@
-//! /api/v1/agents: the inventory as a list and one agent in full.
+//! /api/v1/agents: the agent list and agent details.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub struct ForgetAgents {
 pub struct ForgottenAgents {
     /// The instance_uids of the agents that were forgotten, or would be.
     pub forgotten: Vec<String>,
-    /// Matching agents that stay, because they are connected or disconnected too recently.
+    /// Matching agents that were kept, because they are connected or disconnected too recently.
     pub kept: u64,
 }
 
@@ -92,7 +92,7 @@ pub struct AgentQuery {
 }
 
 impl AgentQuery {
-    /// The query as it stands in a URL, without the question mark; empty when nothing is asked for.
+    /// Returns the URL query string, without the question mark; empty if no field is set.
     pub fn to_query_string(&self) -> String {
         let Self { selector, q, state, health, config_state, config, replaced, sort, limit, cursor } = self;
         let text = |name: &'static str, value: &Option<String>| {
@@ -249,12 +249,12 @@ pub struct AgentDetail {
     /// Package statuses, as reported.
     #[schema(required)]
     pub package_statuses: Option<Value>,
-    /// Package statuses, as reported.
+    /// Connection settings status, as reported.
     #[schema(required)]
     pub connection_settings_status: Option<Value>,
     /// Custom message capabilities that it supports.
     pub custom_capabilities: Vec<String>,
-    /// The remote configuration's status in full.
+    /// The full remote configuration status.
     #[schema(required)]
     pub remote_config_status: Option<RemoteConfigStatus>,
     /// The sequence number of its last message; `null` while it is not connected here.
@@ -329,11 +329,11 @@ pub struct Attribute {
 /// The health of a component and its subcomponents.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Health {
-    /// Package statuses, as reported.
+    /// Whether the component is healthy.
     pub healthy: bool,
-    /// Human readable, may be empty.
+    /// Human-readable status; may be empty.
     pub status: String,
-    /// May be empty.
+    /// The last error; may be empty.
     pub last_error: String,
     /// When the component started.
     #[schema(required)]
@@ -382,7 +382,7 @@ pub struct Components {
     pub tree: Value,
 }
 
-/// The remote configuration's status in full.
+/// The full remote configuration status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemoteConfigStatus {
     /// Hash of the configuration that this status refers to, hex.

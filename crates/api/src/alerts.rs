@@ -7,11 +7,11 @@ use crate::scopes::Scope;
 use crate::states;
 use crate::webhooks::WebhookDelivery;
 
-/// Something that is or was wrong.
+/// A pending, firing or resolved alert.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Alert {
-    /// Its number.
+    /// Alert ID.
     pub id: i64,
     /// Its rule.
     #[schema(value_type = states::AlertRuleName)]
@@ -24,9 +24,9 @@ pub struct Alert {
     pub state: String,
     /// What is affected: `project/service`, a host, a domain, or the labels that its agents share.
     pub subject: String,
-    /// One sentence for people.
+    /// Human-readable summary.
     pub summary: String,
-    /// How many agents it stands for; otherwise 1.
+    /// Number of affected agents; 1 for other alerts.
     pub count: u64,
     /// The project that it belongs to.
     #[schema(required)]
@@ -39,7 +39,7 @@ pub struct Alert {
     /// When it fired.
     #[schema(required)]
     pub fired_at: Option<String>,
-    /// Since when its condition has been absent. It resolves if that lasts.
+    /// When its condition cleared. The alert resolves if it stays clear.
     #[schema(required)]
     pub clear_since: Option<String>,
     /// When it resolved.
@@ -48,7 +48,7 @@ pub struct Alert {
     /// The end of the silences that match it.
     #[schema(required)]
     pub silenced_until: Option<String>,
-    /// The number of the host alert that explains it and is sent in its place.
+    /// ID of the host alert that inhibits it and is sent instead.
     #[schema(required)]
     pub inhibited_by: Option<i64>,
 }
@@ -100,11 +100,11 @@ pub struct AlertRuleChange {
     pub resolve_after_seconds: Option<u64>,
 }
 
-/// Holds back the notifications of the alerts that match all of its filters.
+/// Suppresses notifications for alerts that match all of its filters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Silence {
-    /// Its number.
+    /// Silence ID.
     pub id: i64,
     /// Only alerts of this rule.
     #[schema(required, value_type = Option<states::AlertRuleName>)]
@@ -118,7 +118,7 @@ pub struct Silence {
     /// Only alerts in this scope, which is its author's.
     #[schema(required)]
     pub scope: Option<Scope>,
-    /// Why.
+    /// Reason for the silence.
     pub comment: String,
     /// Its author.
     pub created_by: String,
@@ -149,12 +149,12 @@ pub struct NewSilence {
     pub subject: Option<String>,
     /// How long it lasts, at most 366 days.
     pub duration_seconds: u64,
-    /// Why.
+    /// Reason for the silence.
     #[serde(default)]
     pub comment: String,
 }
 
-/// Where alerts are sent. Its credentials are never shown.
+/// A notification channel for alerts. Its credentials are never shown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct AlertChannel {
@@ -173,9 +173,9 @@ pub struct AlertChannel {
     pub scope: Option<Scope>,
     /// Who created it.
     pub created_by: String,
-    /// When.
+    /// Creation time.
     pub created_at: String,
-    /// The messages that wait for delivery.
+    /// Number of queued messages.
     pub pending: u64,
     /// The delivery that was attempted last, with its error.
     #[schema(required)]

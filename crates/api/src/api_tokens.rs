@@ -1,4 +1,4 @@
-//! /api/v1/api-tokens: tokens for programs that call this API. A token's text exists only in the answer that made it.
+//! /api/v1/api-tokens: tokens for API clients. The secret appears only in the response that creates it.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,5 +1,5 @@
-//! /api/v1/assignments: which agents get which configuration, rollouts to another revision, the preview of what
-//! would happen, and overrides of single agents. The files themselves are [`crate::configs`].
+//! /api/v1/assignments: assignments of configurations to agents, rollouts, previews and per-agent overrides. The
+//! configuration files are in `crate::configs`.
 
 mod staged;
 
@@ -31,7 +31,7 @@ pub struct AssignmentQuery {
     pub cursor: Option<String>,
 }
 
-/// Answer of `GET /assignments`.
+/// Response of `GET /assignments`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AssignmentPage {
     /// The page's assignments, highest priority first.
@@ -126,7 +126,7 @@ pub struct AssignmentStatus {
     #[serde(default)]
     #[schema(required)]
     pub rollout_strategy: RolloutStrategy,
-    /// Where that rollout stands.
+    /// Progress of that rollout.
     #[serde(default)]
     #[schema(required)]
     pub stage: RolloutStage,
@@ -281,7 +281,7 @@ pub struct AssignedPage {
 /// An agent's status within an assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AssignedAgent {
-    /// Its identity.
+    /// The agent's instance_uid.
     pub instance_uid: String,
     /// `service.name`.
     #[schema(required)]
@@ -358,7 +358,7 @@ pub struct Preview {
 /// What would happen to one agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewAgent {
-    /// Its identity.
+    /// The agent's instance_uid.
     pub instance_uid: String,
     /// `service.name`.
     #[schema(required)]

@@ -1,4 +1,4 @@
-//! /api/v1/audit: who changed what.
+//! /api/v1/audit: the audit log.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -28,15 +28,15 @@ pub struct AuditFilter {
 }
 
 impl AuditFilter {
-    /// The filter as it stands in a URL: `name=value` joined by `&`; empty when nothing is asked for.
+    /// Returns the URL query string, without the question mark; empty if no filter is set.
     pub fn to_query_string(&self) -> String {
         let Self { actor, action, object, since, until } = self;
         let all =
             [("actor", actor), ("action", action), ("object", object), ("since", since), ("until", until)];
-        let given = all.into_iter().filter_map(|(name, value)| {
+        let pairs = all.into_iter().filter_map(|(name, value)| {
             value.as_ref().map(|value| format!("{name}={}", crate::client::path_part(value)))
         });
-        given.collect::<Vec<_>>().join("&")
+        pairs.collect::<Vec<_>>().join("&")
     }
 }
 

@@ -54,7 +54,7 @@ pub struct DrainRequest {
     pub stop: bool,
 }
 
-/// What a drain does with the replicas of a host, and how far it is.
+/// The plan and progress of a host's drain.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Drain {
     /// The host's name.
@@ -87,7 +87,7 @@ pub struct DrainItem {
     pub running: bool,
 }
 
-/// Why the replicas of a service are where they are.
+/// Explains the placement of a service's replicas.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ServicePlacement {
     /// Its replicas.
@@ -96,7 +96,7 @@ pub struct ServicePlacement {
     pub refusals: BTreeMap<String, String>,
 }
 
-/// Where a replica is, and why.
+/// A replica's host and the reason for its placement.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaPlacement {
     /// Its ID.

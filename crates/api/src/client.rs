@@ -1,5 +1,5 @@
-//! The typed client that the CLI and the tests use. It knows routes and shapes; what trust means is in
-//! [`trust`]. Every error says whether the server answered, could not be reached or could not be trusted.
+//! The typed API client used by the CLI and the tests. TLS trust is configured in `trust`. Errors distinguish an error
+//! response, an unreachable server and an untrusted certificate.
 
 mod access;
 mod agent_trust;
@@ -49,10 +49,10 @@ pub(crate) use path::{path_part, with_query};
 pub use streams::{OpenStream, Received, StreamInput, StreamOutput};
 pub use trust::{Trust, presented_keys};
 
-/// Called with one line per request and per answer; secrets are masked before.
+/// Called with one line per request and response, with secrets masked.
 pub type Trace = fn(&str);
 
-/// A server's API under one URL.
+/// A client for one server's API.
 #[derive(Clone)]
 pub struct Client {
     http: reqwest::Client,
@@ -62,56 +62,56 @@ pub struct Client {
     trace: Option<Trace>,
 }
 
-/// Where a client's token is from, for people whose token is refused.
+/// The source of a client's token, for the error message when it is rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// What it is called, such as `the token in MUSTER_TOKEN`.
+    /// A description, such as `the token in MUSTER_TOKEN`.
     pub name: String,
-    /// What to do when the server does not accept it.
+    /// What to do when the server rejects it.
     pub advice: String,
 }
 
-/// Why a call has no result.
+/// An error from an API call.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The server answered with a problem.
+    /// The server responded with problem details.
     #[error("{}", .0.detail)]
     Problem(Box<Problem>),
-    /// The server does not accept the token that was sent.
+    /// The server rejected the token.
     #[error("{url} rejected {name}: it is invalid, expired or revoked")]
     Credential {
         /// The server's URL.
         url: String,
-        /// What the token is called.
+        /// A description of the token's source.
         name: String,
-        /// What to do.
+        /// Suggested remedy.
         advice: String,
     },
-    /// No connection, or it broke. Worth a retry.
+    /// The connection failed or broke. Retrying may help.
     #[error("cannot reach {url}: {reason}")]
     Unreachable {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// The innermost cause in words.
+        /// The innermost cause.
         reason: String,
     },
-    /// The server's certificate is not one that we trust.
+    /// The server's certificate is not trusted.
     #[error("the certificate of {url} is not trusted: {reason}")]
     Untrusted {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// What TLS said.
+        /// The TLS error.
         reason: String,
     },
-    /// Something answered that is no Muster server, or a much newer one.
+    /// The response is not from a Muster server, or is from a much newer one.
     #[error("unexpected response from {url}: {reason}")]
     Unexpected {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// What was wrong with the answer.
+        /// What was wrong with the response.
         reason: String,
     },
-    /// The URL is none, its scheme is neither http nor https, or it holds a user.
+    /// The URL is invalid, has a scheme other than http or https, or includes a username.
     #[error("invalid server URL {0:?}; use http://… or https://…, without a username")]
     Url(String),
 }
@@ -122,7 +122,7 @@ impl ClientError {
         matches!(self, Self::Unreachable { .. }) || self.status() == Some(503)
     }
 
-    /// The HTTP status, if the server answered.
+    /// Returns the HTTP status, if the server responded.
     pub fn status(&self) -> Option<u16> {
         match self {
             Self::Problem(problem) => Some(problem.status),
@@ -132,40 +132,40 @@ impl ClientError {
     }
 }
 
-/// An answer with what stands around its body.
+/// A response body with its status and ETag.
 #[derive(Debug, Clone)]
 pub struct Answer<T> {
     /// The HTTP status.
     pub status: u16,
-    /// The version of what it shows, for `if_match` of a later change.
+    /// The ETag, to pass as `if_match` in a later change.
     pub tag: Option<String>,
     /// The body.
     pub value: T,
 }
 
-/// How reqwest gets addresses: see [`names`].
+/// Resolves names for reqwest with `outbound::dns`.
 #[derive(Debug)]
-struct Names;
+struct DnsResolver;
 
-impl Resolve for Names {
+impl Resolve for DnsResolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
             let found = outbound::dns::addresses(name.as_str()).await?;
-            // The port is that of the URL.
+            // reqwest takes the port from the URL.
             Ok(Box::new(found.into_iter().map(|address| SocketAddr::new(address, 0))) as Addrs)
         })
     }
 }
 
-/// A stream of hints. Who hears one reads again what it shows.
+/// A stream of change notifications. On each one, the caller should reload its data.
 #[derive(Debug)]
 pub struct Hints(reqwest::Response);
 
 impl Hints {
-    /// Waits until something changed; `false`: the stream ended. Signs of life are passed over.
+    /// Waits for a change, skipping keep-alives. Returns `false` if the stream ended.
     pub async fn changed(&mut self) -> bool {
-        while let Ok(Some(piece)) = self.0.chunk().await {
-            if piece.windows(6).any(|window| window == b"event:") {
+        while let Ok(Some(chunk)) = self.0.chunk().await {
+            if chunk.windows(6).any(|window| window == b"event:") {
                 return true;
             }
         }
@@ -182,16 +182,16 @@ impl fmt::Debug for Client {
 impl Client {
     /// A client for the server at `base` (scheme, host, port). `token` is sent as a bearer token.
     pub fn new(base: &str, trust: &Trust, token: Option<String>) -> Result<Self, ClientError> {
-        let wrong = || ClientError::Url(crate::without_user(base));
-        let url = reqwest::Url::parse(base).map_err(|_| wrong())?;
+        let invalid_url = || ClientError::Url(crate::without_user(base));
+        let url = reqwest::Url::parse(base).map_err(|_| invalid_url())?;
         let has_user = !url.username().is_empty() || url.password().is_some();
         if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none() || has_user {
-            return Err(wrong());
+            return Err(invalid_url());
         }
-        // The system's roots are read by code that asks for the process's provider. Whoever chose one before wins.
+        // Loading the system roots needs a process-wide crypto provider. One that is already installed is kept.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let builder = reqwest::Client::builder()
-            .dns_resolver(Names)
+            .dns_resolver(DnsResolver)
             // WebSocket upgrades need HTTP/1.1.
             .http1_only()
             .connect_timeout(Duration::from_secs(10))
@@ -207,14 +207,14 @@ impl Client {
         Ok(Self { http, base: base.trim_end_matches('/').to_owned(), token, credential: None, trace: None })
     }
 
-    /// Tells every request and answer to `trace`.
+    /// Passes every request and response to `trace`.
     #[must_use]
     pub fn with_trace(mut self, trace: Option<Trace>) -> Self {
         self.trace = trace;
         self
     }
 
-    /// The same server with another token.
+    /// Replaces the token.
     #[must_use]
     pub fn with_token(mut self, token: Option<String>) -> Self {
         self.token = token;
@@ -248,9 +248,9 @@ impl Client {
         self.delete("/session").await
     }
 
-    /// What time it is there, from the headers of `GET /healthz`; to the second.
+    /// Returns the server's time, to the second, from the `Date` header of `GET /healthz`.
     pub async fn clock(&self) -> Result<std::time::SystemTime, ClientError> {
-        self.tell(|| format!("> GET {}/healthz", self.base));
+        self.emit_trace(|| format!("> GET {}/healthz", self.base));
         let request = self.http.get(format!("{}/healthz", self.base)).timeout(Duration::from_secs(10));
         let response = request.send().await.map_err(|error| unreachable(&self.base, &error))?;
         let date = response.headers().get("date").and_then(|date| date.to_str().ok());
@@ -314,18 +314,18 @@ impl Client {
         self.delete(&format!("/tokens/{}", path_part(id))).await
     }
 
-    /// `GET /events`: hints of what changed.
+    /// `GET /events`: change notifications.
     pub async fn events(&self) -> Result<Hints, ClientError> {
         let request = self.request(Method::GET, "/events").header("accept", "text/event-stream");
-        self.answer("/events", request).await.map(Hints)
+        self.execute("/events", request).await.map(Hints)
     }
 
     fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.tell(|| format!("> {method} {}/api/v1{path}", self.base));
+        self.emit_trace(|| format!("> {method} {}/api/v1{path}", self.base));
         let request = self.http.request(method, format!("{}/api/v1{path}", self.base));
         match &self.token {
             Some(token) => {
-                self.tell(|| "> authorization: Bearer ***".to_owned());
+                self.emit_trace(|| "> authorization: Bearer ***".to_owned());
                 request.bearer_auth(token)
             }
             None => request,
@@ -345,7 +345,7 @@ impl Client {
         let request = self.request(method, path).timeout(Duration::from_secs(60));
         let request = match body {
             Some(body) => {
-                self.tell(|| format!("> {}", masked(&serde_json::to_string(body).unwrap_or_default())));
+                self.emit_trace(|| format!("> {}", masked(&serde_json::to_string(body).unwrap_or_default())));
                 request.json(body)
             }
             None => request,
@@ -353,7 +353,7 @@ impl Client {
         self.read(path, request).await
     }
 
-    /// A call whose answer is more than its body.
+    /// Sends a request and returns the body with its status and ETag.
     async fn exchange<B: Serialize, T: DeserializeOwned>(
         &self,
         (method, path): (Method, &str),
@@ -365,10 +365,10 @@ impl Client {
             request = request.header("if-match", tag);
         }
         if let Some(body) = body {
-            self.tell(|| format!("> {}", masked(&serde_json::to_string(body).unwrap_or_default())));
+            self.emit_trace(|| format!("> {}", masked(&serde_json::to_string(body).unwrap_or_default())));
             request = request.json(body);
         }
-        let response = self.answer(path, request).await?;
+        let response = self.execute(path, request).await?;
         let status = response.status().as_u16();
         let tag = response.headers().get("etag").and_then(|tag| tag.to_str().ok()).map(str::to_owned);
         let body = self.body(response).await?;
@@ -379,24 +379,24 @@ impl Client {
 
     async fn delete(&self, path: &str) -> Result<(), ClientError> {
         let request = self.request(Method::DELETE, path).timeout(Duration::from_secs(60));
-        self.answer(path, request).await.map(drop)
+        self.execute(path, request).await.map(drop)
     }
 
     async fn read<T: DeserializeOwned>(&self, path: &str, request: RequestBuilder) -> Result<T, ClientError> {
-        let body = self.body(self.answer(path, request).await?).await?;
+        let body = self.body(self.execute(path, request).await?).await?;
         serde_json::from_slice(&body).map_err(|e| self.unexpected(path, e.to_string()))
     }
 
     async fn body(&self, response: reqwest::Response) -> Result<Vec<u8>, ClientError> {
         let body = response.bytes().await.map_err(|e| unreachable(&self.base, &e))?;
-        self.tell(|| format!("< {}", masked(&String::from_utf8_lossy(&body))));
+        self.emit_trace(|| format!("< {}", masked(&String::from_utf8_lossy(&body))));
         Ok(body.into())
     }
 
-    async fn answer(&self, path: &str, request: RequestBuilder) -> Result<reqwest::Response, ClientError> {
+    async fn execute(&self, path: &str, request: RequestBuilder) -> Result<reqwest::Response, ClientError> {
         let response = request.send().await.map_err(|e| unreachable(&self.base, &e))?;
         let status = response.status();
-        self.tell(|| format!("< {status}"));
+        self.emit_trace(|| format!("< {status}"));
         if status.is_success() {
             return Ok(response);
         }
@@ -408,8 +408,8 @@ impl Client {
             }
             (Ok(problem), _) => Err(ClientError::Problem(Box::new(problem))),
             (Err(_), _) => {
-                let reason = match words(&body) {
-                    Some(words) => format!("HTTP {}: {words}", status.as_u16()),
+                let reason = match plain_text_body(&body) {
+                    Some(text) => format!("HTTP {}: {text}", status.as_u16()),
                     None => format!("HTTP {status} without problem details"),
                 };
                 Err(self.unexpected(path, reason))
@@ -421,15 +421,15 @@ impl Client {
         ClientError::Unexpected { url: format!("{}/api/v1{path}", self.base), reason }
     }
 
-    fn tell(&self, line: impl FnOnce() -> String) {
+    fn emit_trace(&self, line: impl FnOnce() -> String) {
         if let Some(trace) = self.trace {
             trace(&line());
         }
     }
 }
 
-/// What something that is no Muster API says in a line of plain text, such as which scheme its port speaks.
-fn words(body: &[u8]) -> Option<&str> {
+/// Returns a non-Muster response's body if it is one short line of plain text, such as a hint about the port's scheme.
+fn plain_text_body(body: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(body).ok()?.trim();
     let is_plain = !text.is_empty() && text.len() <= 200 && !text.contains(['<', '{']);
     (is_plain && !text.chars().any(char::is_control)).then_some(text)
@@ -438,18 +438,18 @@ fn words(body: &[u8]) -> Option<&str> {
 fn unreachable(url: &str, error: &(dyn std::error::Error + 'static)) -> ClientError {
     let mut reason = String::new();
     match innermost(error, &mut reason) {
-        Some(why) => ClientError::Untrusted { url: url.to_owned(), reason: why },
+        Some(cause) => ClientError::Untrusted { url: url.to_owned(), reason: cause },
         None => ClientError::Unreachable { url: url.to_owned(), reason },
     }
 }
 
-/// Goes down to the cause that says most to people. If TLS does not trust a certificate on the way, says why.
+/// Stores the innermost cause in `reason`. Returns the TLS error if the chain contains a rejected certificate.
 fn innermost(error: &(dyn std::error::Error + 'static), reason: &mut String) -> Option<String> {
-    if let Some(rustls::Error::InvalidCertificate(why)) = error.downcast_ref::<rustls::Error>() {
-        return Some(why.to_string());
+    if let Some(rustls::Error::InvalidCertificate(cause)) = error.downcast_ref::<rustls::Error>() {
+        return Some(cause.to_string());
     }
     *reason = error.to_string();
-    // An io::Error that wraps another error names that one's source as its own, and so would hide it.
+    // `io::Error::source` skips the error that it wraps, so unwrap it explicitly.
     let wrapped = error.downcast_ref::<std::io::Error>().and_then(|io| io.get_ref());
     match wrapped {
         Some(inner) => innermost(inner, reason),

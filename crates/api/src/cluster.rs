@@ -18,9 +18,9 @@ pub struct Cluster {
 /// One run of a server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterServer {
-    /// The number of its start, unique in the cluster.
+    /// Sequence number of this run, unique in the cluster.
     pub epoch: u64,
-    /// Where the other servers reach it; empty while it starts, and on SQLite.
+    /// Address for other servers to connect to; empty during startup and on SQLite.
     pub address: String,
     /// Whether it runs rollouts, deployments and timers.
     pub leader: bool,

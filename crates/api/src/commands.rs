@@ -16,14 +16,14 @@ pub struct NewAgentRestart {
     pub agents: Option<Vec<String>>,
     /// The agents that match; empty: every agent. Excludes `agents`.
     pub selector: Option<String>,
-    /// How long agents have to come back: 1 to 3600. Default: 120.
+    /// Time allowed for agents to reconnect: 1 to 3600 seconds. Default: 120.
     pub timeout_seconds: Option<u64>,
 }
 
 /// A restart of one or more agents.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AgentRestart {
-    /// Its id.
+    /// Restart ID.
     pub id: String,
     /// Whether every agent has an outcome.
     pub done: bool,
@@ -96,7 +96,7 @@ pub struct CustomMessageList {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ValidationRequest {
-    /// Selects the agents of which one validates; empty matches every agent.
+    /// Selects the candidate agents, one of which validates; empty matches every agent.
     pub selector: String,
     /// The whole remote configuration.
     pub files: Vec<crate::configs::NewFile>,
@@ -113,7 +113,7 @@ pub struct Validation {
     pub host: Option<String>,
     /// Whether it accepts the configuration.
     pub valid: bool,
-    /// Why it does not, with secrets masked.
+    /// The validation error, with secrets masked.
     #[schema(required)]
     pub error: Option<String>,
 }

@@ -8,10 +8,10 @@ use crate::assignments::{Preview, RolloutStrategy};
 /// Response of `POST /assignments/preview`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckedPreview {
-    /// Who would get the revision.
+    /// The agents that would receive the revision.
     #[serde(flatten)]
     pub preview: Preview,
-    /// Who could not run it.
+    /// The agents that lack components to run it.
     #[serde(default)]
     #[schema(required)]
     pub missing_components: MissingComponents,
@@ -28,7 +28,7 @@ pub struct CheckedPreview {
 /// Agents whose build lacks a component that a Collector configuration declares.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MissingComponents {
-    /// How many there are.
+    /// Number of affected agents.
     pub total: u64,
     /// How many agents do not report their components and were not checked.
     pub unchecked: u64,
@@ -36,7 +36,7 @@ pub struct MissingComponents {
     pub agents: Vec<AgentMissingComponents>,
 }
 
-/// What one agent lacks.
+/// The components that one agent lacks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AgentMissingComponents {
     /// The agent.

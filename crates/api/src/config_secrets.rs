@@ -1,4 +1,5 @@
-//! /api/v1/config-secrets: the secrets that configurations reference as `${secret:NAME}`. No answer contains a value.
+//! /api/v1/config-secrets: the secrets that configurations reference as `${secret:NAME}`. Responses never contain a
+//! value.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,5 +1,5 @@
-//! /api/v1/configs: configurations, their immutable revisions, checks and differences.
-//! Who gets a configuration is [`crate::assignments`]; what an agent runs is in [`crate::agents`].
+//! /api/v1/configs: configurations, their immutable revisions, validation and diffs. See `crate::assignments` for
+//! assigning configurations and `crate::agents` for effective configurations.
 
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -55,7 +55,7 @@ pub struct ConfigSummary {
 /// A configuration with the files of its latest revision.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfigDetail {
-    /// The fields shown in the agent list.
+    /// The fields shown in the configuration list.
     #[serde(flatten)]
     pub summary: ConfigSummary,
     /// When it was created, RFC 3339.
@@ -69,11 +69,11 @@ pub struct ConfigDetail {
 /// A file of a configuration, as it is stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct File {
-    /// Its name; one file may have none.
+    /// File name; empty for a single unnamed file.
     pub name: String,
-    /// Its MIME type.
+    /// MIME type.
     pub content_type: String,
-    /// Its text.
+    /// File content.
     pub body: String,
 }
 
@@ -87,7 +87,7 @@ pub struct NewFile {
     /// MIME type. Default: inferred from the name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
-    /// Its text.
+    /// File content.
     pub body: String,
 }
 
@@ -158,9 +158,9 @@ pub struct RevisionSummary {
 /// A file without its text.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FileSummary {
-    /// Its name.
+    /// File name.
     pub name: String,
-    /// Its MIME type.
+    /// MIME type.
     pub content_type: String,
     /// Size in bytes.
     pub size: u64,
@@ -239,14 +239,14 @@ pub struct Check {
 pub struct ConfigProblem {
     /// The name of the file.
     pub file: String,
-    /// Its line, from 1; 0 when it is about the whole file.
+    /// Line number, starting at 1; 0 if the problem applies to the whole file.
     pub line: u32,
-    /// The column in characters, from 1; 0 when it is about the whole line.
+    /// Column in characters, starting at 1; 0 if the problem applies to the whole line.
     pub column: u32,
-    /// `error` (it is not accepted) or `warning`.
+    /// `error` (the file is rejected) or `warning`.
     #[schema(value_type = states::Severity)]
     pub severity: String,
-    /// What is wrong.
+    /// Description of the problem.
     pub message: String,
 }
 
@@ -291,7 +291,7 @@ pub struct Diff {
 /// The diff of one file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FileDiff {
-    /// Its name.
+    /// File name.
     pub name: String,
     /// `added`, `removed` or `changed`.
     #[schema(value_type = states::ChangeKind)]
@@ -306,10 +306,10 @@ pub struct DiffLine {
     /// `same`, `added` or `removed`.
     #[schema(value_type = states::DiffLineKind)]
     pub kind: String,
-    /// Its number in the old text, from 1.
+    /// Line number in the old text, starting at 1.
     #[schema(required)]
     pub old: Option<u32>,
-    /// Its number in the new text, from 1.
+    /// Line number in the new text, starting at 1.
     #[schema(required)]
     pub new: Option<u32>,
     /// The line, without its line ending.

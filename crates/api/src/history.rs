@@ -1,4 +1,4 @@
-//! /api/v1/agents/{uid}/timeline and /messages: what happened to one agent, and what it and the server say right now.
+//! /api/v1/agents/{uid}/timeline and /messages: an agent's event history and its recent OpAMP messages.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

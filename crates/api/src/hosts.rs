@@ -1,4 +1,4 @@
-//! /api/v1/hosts and /api/v1/join-tokens: machines that joined, and what they join with.
+//! /api/v1/hosts and /api/v1/join-tokens: hosts and the tokens used to join them.
 
 use std::collections::BTreeMap;
 
@@ -138,7 +138,7 @@ pub struct HostLog {
 /// A join token, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinToken {
-    /// Its id.
+    /// Token ID.
     pub id: String,
     /// `waiting`, `used`, `expired`, `revoked`.
     #[schema(value_type = states::JoinTokenState)]

@@ -1,4 +1,4 @@
-//! What a change of configuration would delete, stop or withhold: the first part of every preview.
+//! The destructive effects of a configuration change, shown first in every preview.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -30,9 +30,9 @@ pub struct Impact {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct LayerConflict {
-    /// Its path, and which configuration overrides which.
+    /// The setting's path, and the overriding and overridden configurations.
     pub detail: String,
-    /// How many agents get both.
+    /// Number of agents that receive both.
     pub agents: u64,
 }
 
@@ -40,9 +40,9 @@ pub struct LayerConflict {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct ImpactList {
-    /// How many there are.
+    /// Total number of effects.
     pub total: u64,
-    /// The first ones; connected agents come first.
+    /// The first effects, with connected agents first.
     pub items: Vec<ImpactItem>,
 }
 
@@ -75,7 +75,7 @@ pub struct ImpactPreview {
     /// What the rollout's gates would cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gates: Option<GateCoverage>,
-    /// Who would get the revision.
+    /// The agents that would receive the revision.
     #[serde(flatten)]
     pub checked: CheckedPreview,
 }

@@ -34,16 +34,16 @@ pub struct Domain {
     pub port: u16,
     /// Whether it gets a certificate and HTTP redirects to HTTPS.
     pub https: bool,
-    /// What the container speaks: `http` or `h2c`.
+    /// Upstream protocol: `http` or `h2c`.
     #[schema(value_type = states::DomainProtocol)]
     pub protocol: String,
     /// Whether the prefix is removed from forwarded requests.
     pub strip_path: bool,
-    /// Longest wait for response headers.
+    /// Timeout for response headers, in milliseconds.
     pub timeout_ms: u64,
-    /// Largest request body; 0 for no limit.
+    /// Maximum request body size; 0 for no limit.
     pub max_body_bytes: u64,
-    /// Where it is served.
+    /// The URL at which it is served.
     pub url: String,
     /// `compose` or `manual`.
     #[schema(value_type = states::DomainSource)]
@@ -87,14 +87,14 @@ pub struct NewDomain {
     pub port: Option<u16>,
     /// Whether it gets a certificate and HTTP redirects to HTTPS.
     pub https: Option<bool>,
-    /// What the container speaks: `http` or `h2c`.
+    /// Upstream protocol: `http` or `h2c`.
     #[schema(value_type = Option<states::DomainProtocol>)]
     pub protocol: Option<String>,
     /// Whether the prefix is removed from forwarded requests.
     pub strip_path: Option<bool>,
-    /// Longest wait for response headers.
+    /// Timeout for response headers, in milliseconds.
     pub timeout_ms: Option<u64>,
-    /// Largest request body; 0 for no limit.
+    /// Maximum request body size; 0 for no limit.
     pub max_body_bytes: Option<u64>,
 }
 
@@ -108,7 +108,7 @@ pub struct DomainCertificateList {
 /// A certificate for domains.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DomainCertificate {
-    /// Its identifier.
+    /// Certificate ID.
     pub id: String,
     /// Its DNS names.
     pub names: Vec<String>,
@@ -190,9 +190,9 @@ pub struct IngressChange {
 /// A host that serves domains.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IngressHost {
-    /// Its identifier.
+    /// Host ID.
     pub id: String,
-    /// Its name.
+    /// Host name.
     pub name: String,
     /// Its public addresses, or its private ones if it has none.
     pub addresses: Vec<String>,

@@ -16,7 +16,7 @@ pub struct Job {
     pub service: String,
     /// The job's name.
     pub name: String,
-    /// It runs before each release.
+    /// Whether it runs before each release.
     pub pre_deploy: bool,
     /// Its cron expression.
     #[schema(required)]
@@ -54,6 +54,6 @@ pub struct RunJob {
     pub job: Option<String>,
     /// A command to run instead of the job's or the service's.
     pub command: Option<Vec<String>>,
-    /// How long it may run; by default the job's timeout, or one hour.
+    /// Timeout in seconds. Default: the job's timeout, or one hour.
     pub timeout_seconds: Option<u64>,
 }

@@ -1,5 +1,5 @@
-//! Labels: what operators say of agents, beside what agents say of themselves. `PUT /agents/{uid}/labels` for one,
-//! `POST /labels` for many. Selectors see a label as one more value of its key.
+//! Operator-set agent labels, which supplement the attributes that agents report. `PUT /agents/{uid}/labels` changes
+//! one agent and `POST /labels` changes many. Selectors treat a label as an additional value of its key.
 
 use std::collections::BTreeMap;
 

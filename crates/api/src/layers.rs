@@ -1,4 +1,4 @@
-//! What one agent gets from its base configuration, its layers and its variables.
+//! An agent's rendered configuration: its base, layers and variables.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,6 +1,7 @@
-//! The HTTP contract under /api/v1: request and response types, problem details, a typed client.
-//! Shapes of the wire only: what they mean is decided in `control-plane`, and their state words come from
-//! `model`'s vocabulary. JSON is stable; fields are added, never renamed.
+//! The HTTP API under /api/v1: request and response types, problem details and a typed client.
+//!
+//! This crate defines only the wire format. `control-plane` implements the behaviour, and `model` defines the state
+//! names. The JSON is stable: fields are added, never renamed.
 
 pub mod adoption;
 pub mod agents;

@@ -8,7 +8,7 @@ use crate::states;
 /// The mesh.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Mesh {
-    /// Where hosts' mesh addresses come from.
+    /// The CIDR range from which hosts' mesh addresses are allocated.
     pub range: String,
     /// The MTU of all tunnels.
     pub mtu: u16,

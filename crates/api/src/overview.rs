@@ -1,4 +1,4 @@
-//! /api/v1/overview: the server and its fleet in a few figures.
+//! /api/v1/overview: summary statistics for the server and its fleet.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,4 +1,4 @@
-//! Problem details (RFC 9457): the one shape of every error under /api/v1.
+//! Problem details (RFC 9457): the format of every error under /api/v1.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,4 +1,4 @@
-//! Scopes, and the forms of users and API tokens that carry one.
+//! Scopes, and the user and API token types that include one.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

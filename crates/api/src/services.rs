@@ -1,4 +1,4 @@
-//! /api/v1/projects, /services, /deployments and what belongs to them: what runs on hosts.
+//! /api/v1/projects, /services, /deployments and related resources: the workloads that run on hosts.
 
 pub mod canary;
 pub mod git;
@@ -75,7 +75,7 @@ pub struct Plan {
 /// What a deployment would do to a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedService {
-    /// Its name.
+    /// Service name.
     pub name: String,
     /// `new`, `changed`, `scaled`, `unchanged`, `removed`.
     #[schema(value_type = states::ServiceChange)]
@@ -95,7 +95,7 @@ pub struct PlannedService {
 /// A deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Deployment {
-    /// Its number.
+    /// Deployment ID.
     pub id: String,
     /// The project name.
     pub project: String,
@@ -121,7 +121,7 @@ pub struct Deployment {
 /// A service of a deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeployedService {
-    /// Its name.
+    /// Service name.
     pub name: String,
     /// The previous release number.
     #[schema(required)]
@@ -161,7 +161,7 @@ pub struct DeploymentList {
 /// A project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Project {
-    /// Its name.
+    /// Project name.
     pub name: String,
     /// Its services.
     pub services: Vec<Service>,
@@ -195,11 +195,11 @@ pub struct Volume {
 /// A service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Service {
-    /// Its identifier.
+    /// Service ID.
     pub id: String,
     /// The project.
     pub project: String,
-    /// Its name.
+    /// Service name.
     pub name: String,
     /// `healthy`, `running` (no health check), `degraded` (some replicas are failing), `failed` (all are
     /// failing), `stranded` (no replica's host can report), `updating`, `completed` (exited with 0) or
@@ -236,7 +236,7 @@ pub struct ServiceList {
 /// A replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Replica {
-    /// Its identifier.
+    /// Replica ID.
     pub id: String,
     /// Its container's name.
     pub name: String,
@@ -273,7 +273,7 @@ pub struct Replica {
     /// Exit code.
     #[schema(required)]
     pub exit_code: Option<i64>,
-    /// What is wrong with it.
+    /// Description of the current problem, if any.
     #[schema(required)]
     pub reason: Option<String>,
     /// Its last log lines, if it failed.
@@ -283,7 +283,7 @@ pub struct Replica {
 /// A release of a service.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Release {
-    /// Its number.
+    /// Release number.
     pub number: u32,
     /// The image.
     pub image: String,
@@ -333,7 +333,7 @@ pub struct Scale {
 /// A secret of a project, without its content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Secret {
-    /// Its name.
+    /// Secret name.
     pub name: String,
     /// Content version, starting at 1.
     pub version: u32,

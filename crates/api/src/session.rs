@@ -1,4 +1,4 @@
-//! /api/v1/session: log in, ask who one is, log out.
+//! /api/v1/session: log in, get the current user, log out.
 
 pub mod sign_in;
 
@@ -23,7 +23,7 @@ pub struct Login {
 /// Response of `POST` and `GET /session`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Session {
-    /// Who is logged in.
+    /// The logged-in user.
     pub user: User,
     /// The `x-csrf-token` value for cookie-authenticated writes.
     pub csrf: String,

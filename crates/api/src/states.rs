@@ -1,5 +1,5 @@
-//! The enums of the OpenAPI document, with their values from `model`. A field names one with `#[schema(value_type)]`
-//! and stays a `String`, so that a client can read a value that a newer server added.
+//! OpenAPI enum schemas, with values from `model`. A field references one with `#[schema(value_type)]` but remains a
+//! `String`, so that clients can read values added by newer servers.
 
 use model::hosting::HostMode as Mode;
 use model::states::{self, AssignmentKind as Kind};

@@ -25,9 +25,9 @@ pub enum StreamRequest {
     Exec(ExecRequest),
     /// Connects to a port.
     Tcp(TcpRequest),
-    /// There is no more input. Output continues.
+    /// End of input. Output continues.
     Eof,
-    /// The terminal has another size.
+    /// The terminal was resized.
     Resize(TerminalSize),
     /// Sends a signal to the process group.
     Signal {
@@ -41,7 +41,7 @@ pub enum StreamRequest {
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ExecRequest {
-    /// The program and its arguments. Empty: bash if the image has it, otherwise sh.
+    /// The command and its arguments. Empty: bash if the image has it, otherwise sh.
     pub command: Vec<String>,
     /// The replica's number. Default: the lowest that runs on a connected host.
     pub replica: Option<u32>,
@@ -68,7 +68,7 @@ pub struct TcpRequest {
     pub replica: Option<u32>,
     /// Required for a service with host access.
     pub allow_host_access: bool,
-    /// Only checks the request: the server answers `opened` and closes the WebSocket.
+    /// Only validates the request: the server sends `opened` and closes the WebSocket.
     pub dry_run: bool,
 }
 
@@ -86,14 +86,14 @@ pub struct TerminalSize {
 #[serde(tag = "type", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum StreamEvent {
-    /// The process runs, or the port accepted the connection.
+    /// The process started, or the port accepted the connection.
     Opened {
         /// The replica, such as `web-1`.
         replica: String,
         /// Its host's name.
         host: String,
     },
-    /// There is no more output. A tunnel still accepts input.
+    /// End of output. A tunnel still accepts input.
     Eof,
     /// The process ended. This is the last message.
     Exit {

@@ -9,7 +9,7 @@ use crate::states;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Task {
-    /// Its ID.
+    /// Task ID.
     pub id: String,
     /// `build`, `pre_deploy`, `cron`, `one_off`, `backup` or `restore`.
     #[schema(value_type = states::TaskKind)]
@@ -45,7 +45,7 @@ pub struct Task {
     pub created_by: String,
     /// When it was created (RFC 3339).
     pub created_at: String,
-    /// When it was handed to its host.
+    /// When it was dispatched to its host.
     #[schema(required)]
     pub started_at: Option<String>,
     /// When it ended.
@@ -64,13 +64,13 @@ pub struct TaskList {
     pub next: Option<String>,
 }
 
-/// A piece of a task's log.
+/// A chunk of a task's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct TaskLog {
     /// The text from the requested offset; at most about 1 MiB.
     pub text: String,
-    /// The `offset` value for the next piece.
+    /// The `offset` value for the next chunk.
     pub next_offset: u64,
     /// The task has ended and this is the end of its log.
     pub complete: bool,

@@ -58,7 +58,7 @@ pub struct PipelineNode {
 /// The health of a pipeline or component.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PipelineHealth {
-    /// Whether it works.
+    /// Whether it is healthy.
     pub healthy: bool,
     /// The agent's own status text.
     pub status: String,
@@ -82,7 +82,7 @@ pub struct Throughput {
     pub queued: u64,
 }
 
-/// Response of `GET /throughput`: what all Collectors exported over the last six hours.
+/// Response of `GET /throughput`: the total export rate of all Collectors over the last six hours.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FleetThroughput {
     /// The time between points.

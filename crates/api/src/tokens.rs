@@ -1,4 +1,4 @@
-//! /api/v1/tokens: enrolment tokens. A token's text exists only in the answer that made it.
+//! /api/v1/tokens: enrolment tokens. A token's secret is returned only when it is created.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +61,7 @@ impl std::fmt::Debug for CreatedToken {
     }
 }
 
-/// Body of `POST /tokens`, with what the token gives to its agents.
+/// Body of `POST /tokens`, including the settings that the token applies to its agents.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = NewToken)]
@@ -80,7 +80,7 @@ pub struct NewAgentToken {
     pub agent_expiry_seconds: Option<u64>,
 }
 
-/// An enrolment token with what it gives to its agents.
+/// An enrolment token with the settings that it applies to its agents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct AgentToken {

@@ -29,7 +29,7 @@ pub struct TrustPolicy {
     pub trust_on_first_use: bool,
     /// New agents with an enrolment token or bootstrap certificate wait for approval too.
     pub require_approval: bool,
-    /// What every approved agent is offered: `none`, `certificate` or `token`.
+    /// The credential type offered to every approved agent: `none`, `certificate` or `token`.
     #[schema(value_type = states::IssuedCredential)]
     pub issue: String,
     /// Lifetime of issued credentials. They are renewed after two thirds of it.
@@ -71,7 +71,7 @@ pub struct ApprovalRule {
 /// A CA that signs agents' certificates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClientAuthority {
-    /// Its id.
+    /// CA ID.
     pub id: String,
     /// Whether it signs new certificates.
     pub current: bool,

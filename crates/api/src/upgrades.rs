@@ -27,9 +27,9 @@ pub struct NewHostUpgrade {
     pub binaries: Vec<AgentBinary>,
     /// Host names or IDs, in the order to upgrade them. Default: all hosts, by name.
     pub hosts: Vec<String>,
-    /// The most hosts in one wave. Default: 50.
+    /// Maximum number of hosts per wave. Default: 50.
     pub batch_size: Option<u32>,
-    /// How long a new agent has to connect before its host rolls back, 10 to 3600. Default: 120.
+    /// Time allowed for a new agent to connect before its host rolls back, 10 to 3600 seconds. Default: 120.
     pub timeout_seconds: Option<u32>,
     /// Returns the plan and changes nothing. The binaries need not be uploaded.
     pub dry_run: bool,
@@ -39,7 +39,7 @@ pub struct NewHostUpgrade {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct HostUpgrade {
-    /// Its number; 0 in a dry run.
+    /// Upgrade ID; 0 in a dry run.
     pub id: u64,
     /// `running`, `done`, `failed` or `cancelled`.
     #[schema(value_type = states::UpgradeState)]

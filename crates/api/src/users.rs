@@ -1,4 +1,4 @@
-//! /api/v1/users: who may sign in. For administrators.
+//! /api/v1/users: user accounts. Requires the admin role.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -37,7 +37,7 @@ pub struct CreatedAccessList {
     pub items: Vec<CreatedAccess>,
 }
 
-/// Something that a user created, that gives access, and that stays when the user is removed.
+/// A resource created by a user that grants access and remains after the user is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct CreatedAccess {

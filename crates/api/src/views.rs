@@ -1,4 +1,4 @@
-//! /api/v1/views: queries of the list of agents that were given a name.
+//! /api/v1/views: saved, named queries for the agent list.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -13,7 +13,7 @@ pub struct ViewList {
 /// A saved view.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct View {
-    /// Its id.
+    /// View ID.
     pub id: String,
     /// Unique name.
     pub name: String,

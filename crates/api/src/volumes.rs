@@ -18,7 +18,7 @@ pub struct VolumeList {
 /// A project's volume on one host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HostVolume {
-    /// Its ID.
+    /// Volume ID.
     pub id: String,
     /// Its project.
     pub project: String,
@@ -96,7 +96,7 @@ pub struct NewBackup {
     pub project: String,
     /// The volume's name, or its ID if several hosts have a volume of that name.
     pub volume: String,
-    /// How and where.
+    /// Backup mode and target.
     #[serde(default)]
     pub options: BackupOptions,
 }
@@ -111,7 +111,7 @@ pub struct BackupList {
 /// A backup of one volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Backup {
-    /// Its ID.
+    /// Backup ID.
     pub id: String,
     /// The project.
     pub project: String,
@@ -120,7 +120,7 @@ pub struct Backup {
     /// The host that it was taken on.
     pub host: String,
     /// `running`; `uploading` (on the server's disk, not verified at the target); `succeeded`; `failed`; `deleting`;
-    /// `verifying` (a scan found or doubts its file); `missing` (its file is gone).
+    /// `verifying` (a scan discovered its file or flagged it for verification); `missing` (its file no longer exists).
     #[schema(value_type = states::BackupState)]
     pub state: String,
     /// Why it failed, or why the last upload or deletion did.
@@ -182,7 +182,7 @@ pub struct SetBackupSchedule {
     pub time_zone: Option<String>,
     /// Default: the last 7.
     pub retention: Option<BackupRetention>,
-    /// How and where.
+    /// Backup mode and target.
     #[serde(default)]
     pub options: BackupOptions,
 }
@@ -196,7 +196,7 @@ pub struct BackupSchedule {
     pub time_zone: String,
     /// Which backups are kept.
     pub retention: BackupRetention,
-    /// How and where.
+    /// Backup mode and target.
     pub options: BackupOptions,
     /// When the next backup starts, RFC 3339.
     #[schema(required)]
@@ -231,7 +231,7 @@ pub struct RestoreList {
 /// A restore into new volumes, and the switch to them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Restore {
-    /// Its ID.
+    /// Restore ID.
     pub id: String,
     /// The project.
     pub project: String,
@@ -268,7 +268,7 @@ pub struct BackupTargetList {
 /// Where backups are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupTarget {
-    /// Its name.
+    /// Target name.
     pub name: String,
     /// `s3://BUCKET/PREFIX`, or a directory on the server.
     pub location: String,

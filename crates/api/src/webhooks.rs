@@ -8,7 +8,7 @@ use crate::states;
 /// A webhook. Its URL may hold a credential, so only the origin is shown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Webhook {
-    /// Its name.
+    /// Webhook name.
     pub name: String,
     /// Scheme, host and port of the URL.
     pub origin: String,
@@ -16,7 +16,7 @@ pub struct Webhook {
     pub events: Vec<String>,
     /// Who created it.
     pub created_by: String,
-    /// When (RFC 3339).
+    /// Creation time (RFC 3339).
     pub created_at: String,
     /// The latest delivery.
     #[schema(required)]
@@ -73,7 +73,7 @@ pub struct WebhookDelivery {
     pub id: String,
     /// The event type.
     pub event: String,
-    /// What happened.
+    /// Description of the event.
     pub text: String,
     /// `pending`, `delivered` or `failed`.
     #[schema(value_type = states::DeliveryState)]

@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn no_count_overflows() {
+    fn large_retry_counts_do_not_overflow() {
         for retry in [31, 32, 64, u32::MAX] {
             assert_eq!(Exponential::seconds(1, 30).delay(retry), Duration::from_secs(30));
             assert_eq!(Exponential::new(Duration::MAX, Duration::MAX).delay(retry), Duration::MAX);

@@ -1,85 +1,85 @@
-//! One simulated agent on one connection: WebSocket (RFC 6455, client side) or HTTP/1.1 with keep-alive, each as small as
-//! a load generator needs. Not a client to build on: that is `opamp-client`.
+//! A simulated agent on one connection: a minimal WebSocket (RFC 6455) or HTTP/1.1 keep-alive client for load
+//! generation. For a reusable client, see `opamp-client`.
 
 use std::io::Read;
 
 use anyhow::{Context, bail, ensure};
 
 use super::{
-    answer::{self, Wrong},
-    message::{Kind, Profile, Repeated, Voice},
-    stream::{Inbox, Stream},
+    answer::{self, ResponseError},
+    message::{Kind, MessageEncoder, MessageTemplate, Profile},
+    stream::{ReadBuffer, Stream},
     target::Target,
 };
 
-/// How an agent talks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     WebSocket,
-    /// `gzip`: the agent accepts compressed answers.
+    /// `gzip`: the agent accepts compressed responses.
     Http {
         gzip: bool,
     },
 }
 
-/// An agent that has a connection.
+/// A connected agent.
 #[derive(Debug)]
 pub(super) struct Agent {
     stream: Stream,
-    inbox: Inbox,
-    voice: Voice,
+    inbox: ReadBuffer,
+    encoder: MessageEncoder,
     transport: Transport,
 }
 
-/// An answer larger than this is not one of a server under test.
-const ANSWER_LIMIT: usize = 1 << 20;
+/// Maximum response size expected from a server under test.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 impl Agent {
-    /// Connects as a new agent; over WebSocket the upgrade is part of it.
+    /// Connects as a new agent, including the upgrade for WebSocket.
     pub(super) async fn connect(
         target: &Target,
         transport: Transport,
         random: &mut fastrand::Rng,
     ) -> anyhow::Result<Self> {
         let stream = target.connect().await?;
-        let mut agent = Self { stream, inbox: Inbox::default(), voice: Voice::new(random), transport };
+        let mut agent =
+            Self { stream, inbox: ReadBuffer::default(), encoder: MessageEncoder::new(random), transport };
         if transport == Transport::WebSocket {
             agent.upgrade(target).await?;
         }
         Ok(agent)
     }
 
-    /// Sends the full first report and waits for its answer.
+    /// Sends the initial full report and waits for the response.
     pub(super) async fn report(&mut self, target: &Target) -> anyhow::Result<()> {
-        let message = self.voice.report();
+        let message = self.encoder.report();
         self.exchange(target, &message).await
     }
 
     /// Connects over WebSocket as an existing agent, and reports in full.
-    pub(super) async fn reconnect(target: &Target, voice: &mut Voice) -> anyhow::Result<Self> {
+    pub(super) async fn reconnect(target: &Target, encoder: &mut MessageEncoder) -> anyhow::Result<Self> {
         let (stream, transport) = (target.connect().await?, Transport::WebSocket);
-        let mut agent = Self { stream, inbox: Inbox::default(), voice: voice.clone(), transport };
+        let mut agent = Self { stream, inbox: ReadBuffer::default(), encoder: encoder.clone(), transport };
         agent.upgrade(target).await?;
-        let message = voice.report();
-        agent.voice = voice.clone();
+        let message = encoder.report();
+        agent.encoder = encoder.clone();
         agent.exchange(target, &message).await?;
         Ok(agent)
     }
 
     /// Drops the connection and keeps the identity.
-    pub(super) fn into_voice(self) -> Voice {
-        self.voice
+    pub(super) fn into_encoder(self) -> MessageEncoder {
+        self.encoder
     }
 
     /// Enrols another agent over this HTTP connection, and disconnects it.
-    pub(super) async fn visit(
+    pub(super) async fn enrol_and_disconnect(
         &mut self,
         target: &Target,
         profile: Profile,
         random: &mut fastrand::Rng,
     ) -> anyhow::Result<()> {
-        self.voice = Voice::new(random);
-        for message in self.voice.visit(profile) {
+        self.encoder = MessageEncoder::new(random);
+        for message in self.encoder.report_and_disconnect(profile) {
             self.exchange(target, &message).await?;
         }
         Ok(())
@@ -89,27 +89,26 @@ impl Agent {
         let mut bytes = head(self.transport, target, message.len());
         bytes.extend_from_slice(message);
         self.stream.send(&bytes).await?;
-        self.answer().await
+        self.read_response().await
     }
 
-    /// A message of this agent to be sent with [`Agent::say`].
-    pub(super) fn repeated(&self, target: &Target, kind: Kind) -> Repeated {
-        self.voice.repeated(kind, &|length| head(self.transport, target, length))
+    /// A pre-encoded message of this agent, for `Agent::send_and_wait`.
+    pub(super) fn template(&self, target: &Target, kind: Kind) -> MessageTemplate {
+        self.encoder.template(kind, &|length| head(self.transport, target, length))
     }
 
-    /// Sends the next message and waits for its answer.
-    pub(super) async fn say(&mut self, repeated: &mut Repeated) -> anyhow::Result<()> {
-        self.stream.send(self.voice.next(repeated)).await?;
-        self.answer().await
+    /// Sends the next message and waits for the response.
+    pub(super) async fn send_and_wait(&mut self, template: &mut MessageTemplate) -> anyhow::Result<()> {
+        self.stream.send(self.encoder.next(template)).await?;
+        self.read_response().await
     }
 
-    /// Sends the next message without waiting for its answer.
-    pub(super) async fn post(&mut self, repeated: &mut Repeated) -> anyhow::Result<()> {
-        Ok(self.stream.send(self.voice.next(repeated)).await?)
+    /// Sends the next message without waiting for the response.
+    pub(super) async fn post(&mut self, template: &mut MessageTemplate) -> anyhow::Result<()> {
+        Ok(self.stream.send(self.encoder.next(template)).await?)
     }
 
-    /// Waits as an idle agent does: answers pings, and fails when the server ends the connection or says something
-    /// that it has no reason to say. Cancel safe.
+    /// Idles, answering pings. Fails if the server closes the connection or sends an unsolicited message. Cancel safe.
     pub(super) async fn idle(&mut self) -> anyhow::Error {
         loop {
             if let Err(error) = self.inbox.fill(&mut self.stream).await {
@@ -123,14 +122,13 @@ impl Agent {
         }
     }
 
-    /// Waits for the server's next message. If it offers a configuration, the agent says that it runs with it, and that
-    /// is true.
-    pub(super) async fn obey(&mut self, target: &Target) -> anyhow::Result<bool> {
+    /// Waits for the server's next message. If it offers a configuration, reports that as applied and returns `true`.
+    pub(super) async fn apply_next_offer(&mut self, target: &Target) -> anyhow::Result<bool> {
         let Some(hash) = self.offer().await? else { return Ok(false) };
         self.applied(target, &hash, None).await.map(|()| true)
     }
 
-    /// Waits for the server's next message; the hash of the configuration that it offers.
+    /// Waits for the server's next message and returns the hash of the offered configuration, if any.
     pub(super) async fn offer(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
         let payload = loop {
             if let Some(payload) = self.frame().await? {
@@ -140,9 +138,9 @@ impl Agent {
         };
         let message = match &self.inbox.unread()[payload.clone()] {
             [0, message @ ..] => message,
-            _ => return Err(Wrong::Malformed.into()),
+            _ => return Err(ResponseError::Malformed.into()),
         };
-        answer::check(message, &self.voice.uid)?;
+        answer::check(message, &self.encoder.uid)?;
         let hash = answer::offered(message)?.map(<[u8]>::to_vec);
         self.inbox.consume(payload.end);
         Ok(hash)
@@ -155,29 +153,29 @@ impl Agent {
         hash: &[u8],
         healthy: Option<bool>,
     ) -> anyhow::Result<()> {
-        self.send(target, |voice| voice.applied(hash, healthy)).await
+        self.send(target, |encoder| encoder.applied(hash, healthy)).await
     }
 
-    /// Sends a message without waiting for its answer.
+    /// Sends a message without waiting for the response.
     pub(super) async fn send(
         &mut self,
         target: &Target,
-        message: impl FnOnce(&mut Voice) -> Vec<u8>,
+        message: impl FnOnce(&mut MessageEncoder) -> Vec<u8>,
     ) -> anyhow::Result<()> {
-        let message = message(&mut self.voice);
+        let message = message(&mut self.encoder);
         let mut bytes = head(self.transport, target, message.len());
         bytes.extend_from_slice(&message);
         self.stream.send(&bytes).await?;
         Ok(())
     }
 
-    /// The same agent, which takes remote configurations.
+    /// Makes the agent accept remote configuration.
     pub(super) fn configurable(self) -> Self {
-        Self { voice: self.voice.configurable(), ..self }
+        Self { encoder: self.encoder.configurable(), ..self }
     }
 
-    /// Ends the connection in order: over WebSocket with a close frame, and then until the server hangs up.
-    pub(super) async fn leave(mut self) -> anyhow::Result<()> {
+    /// Closes gracefully. Over WebSocket, sends a close frame and waits for the server to disconnect.
+    pub(super) async fn close(mut self) -> anyhow::Result<()> {
         if self.transport == Transport::WebSocket {
             self.stream.send(&[0x88, 0x82, 0, 0, 0, 0, 0x03, 0xe8]).await?;
             while self.inbox.fill(&mut self.stream).await.is_ok() {
@@ -194,39 +192,39 @@ impl Agent {
             target.path, target.headers
         );
         self.stream.send(request.as_bytes()).await?;
-        let answer = self.header().await?;
+        let response = self.header().await?;
         ensure!(
-            answer.starts_with("HTTP/1.1 101 "),
+            response.starts_with("HTTP/1.1 101 "),
             "the server refused the upgrade: {}",
-            first_line(&answer)
+            first_line(&response)
         );
-        // RFC 6455 section 1.3 has this answer to the key above.
+        // The accept value for the key above, from RFC 6455 section 1.3.
         ensure!(
-            answer.contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="),
+            response.contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="),
             "the server answered the upgrade with a wrong key"
         );
         Ok(())
     }
 
-    async fn answer(&mut self) -> anyhow::Result<()> {
+    async fn read_response(&mut self) -> anyhow::Result<()> {
         match self.transport {
             Transport::WebSocket => loop {
                 if let Some(payload) = self.frame().await? {
-                    let uid = self.voice.uid;
+                    let uid = self.encoder.uid;
                     let checked = match &self.inbox.unread()[payload.clone()] {
                         [0, message @ ..] => answer::check(message, &uid),
-                        _ => Err(Wrong::Malformed),
+                        _ => Err(ResponseError::Malformed),
                     };
                     self.inbox.consume(payload.end);
                     return Ok(checked?);
                 }
                 self.inbox.fill(&mut self.stream).await?;
             },
-            Transport::Http { .. } => self.http_answer().await,
+            Transport::Http { .. } => self.read_http_response().await,
         }
     }
 
-    /// Where the payload of the next data frame lies among the unread bytes; `None`: not all of it has come yet.
+    /// The range of the next data frame's payload in the unread bytes; `None` if the frame is incomplete.
     async fn frame(&mut self) -> anyhow::Result<Option<std::ops::Range<usize>>> {
         loop {
             let unread = self.inbox.unread();
@@ -254,7 +252,7 @@ impl Agent {
         }
     }
 
-    /// Reads up to the empty line that ends a HTTP header.
+    /// Reads up to the empty line that ends an HTTP header.
     async fn header(&mut self) -> anyhow::Result<String> {
         loop {
             let unread = self.inbox.unread();
@@ -263,12 +261,12 @@ impl Agent {
                 self.inbox.consume(end + 4);
                 return Ok(text);
             }
-            ensure!(unread.len() < ANSWER_LIMIT, "unterminated response header");
+            ensure!(unread.len() < MAX_RESPONSE_BYTES, "unterminated response header");
             self.inbox.fill(&mut self.stream).await?;
         }
     }
 
-    async fn http_answer(&mut self) -> anyhow::Result<()> {
+    async fn read_http_response(&mut self) -> anyhow::Result<()> {
         let header = self.header().await?;
         let status: u16 = header.get(9..12).and_then(|text| text.parse().ok()).context("no HTTP status")?;
         let value = |wanted: &str| {
@@ -278,28 +276,28 @@ impl Agent {
             })
         };
         let length: usize = value("content-length").context("the response has no Content-Length")?.parse()?;
-        ensure!(length <= ANSWER_LIMIT, "the server sent a response of {length} bytes");
-        let packed = value("content-encoding") == Some("gzip");
+        ensure!(length <= MAX_RESPONSE_BYTES, "the server sent a response of {length} bytes");
+        let is_gzip = value("content-encoding") == Some("gzip");
         while self.inbox.unread().len() < length {
             self.inbox.fill(&mut self.stream).await?;
         }
         let body = &self.inbox.unread()[..length];
-        let checked = match (status, packed) {
-            (200, false) => answer::check(body, &self.voice.uid),
+        let checked = match (status, is_gzip) {
+            (200, false) => answer::check(body, &self.encoder.uid),
             (200, true) => {
                 let mut plain = Vec::new();
-                flate2::read::GzDecoder::new(body).take(ANSWER_LIMIT as u64).read_to_end(&mut plain)?;
-                answer::check(&plain, &self.voice.uid)
+                flate2::read::GzDecoder::new(body).take(MAX_RESPONSE_BYTES as u64).read_to_end(&mut plain)?;
+                answer::check(&plain, &self.encoder.uid)
             }
-            (other, _) => Err(Wrong::Status(other)),
+            (other, _) => Err(ResponseError::Status(other)),
         };
         self.inbox.consume(length);
         Ok(checked?)
     }
 }
 
-/// What goes before a message of `length` bytes: a frame's first bytes with a mask of zeros and OpAMP's own header of
-/// one byte, or a request's header.
+/// The prefix for a message of `length` bytes: a WebSocket frame header with a zero mask plus OpAMP's one-byte header,
+/// or an HTTP request header.
 fn head(transport: Transport, target: &Target, length: usize) -> Vec<u8> {
     match transport {
         Transport::WebSocket => {

@@ -1,22 +1,22 @@
-//! Reads as much of a ServerToAgent as a load generator must: whose answer it is, and whether it is a refusal.
-//! Unlike a real client it looks at the outermost fields only.
+//! Decodes just enough of a `ServerToAgent` for load generation: its `instance_uid` and whether it is an error. Unlike
+//! a real client, it reads only the top-level fields.
 
-/// What is wrong with an answer.
+/// An invalid response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Wrong {
-    /// The protobuf does not add up.
+pub(super) enum ResponseError {
+    /// Invalid protobuf.
     #[error("the response is not a ServerToAgent")]
     Malformed,
-    /// A server that mixes up its agents.
+    /// The response is addressed to another agent.
     #[error("the response has a missing or wrong instance_uid")]
     Uid,
     /// `error_response` is set: the message was not processed.
     #[error("the server refused the message: {0}")]
     Refused(String),
-    /// The server lost what it was told: a message was dropped or overtaken.
+    /// The server lost state: a message was dropped or reordered.
     #[error("the server requested the full state again")]
-    AskedAgain,
-    /// A HTTP status other than 200.
+    FullStateRequested,
+    /// An HTTP status other than 200.
     #[error("the server answered with HTTP status {0}")]
     Status(u16),
 }
@@ -26,24 +26,24 @@ const FIXED64: u64 = 1;
 const BYTES: u64 = 2;
 const FIXED32: u64 = 5;
 
-/// Checks the answer to a message of `uid`.
-pub(super) fn check(mut rest: &[u8], uid: &[u8; 16]) -> Result<(), Wrong> {
+/// Validates the response to a message from `uid`.
+pub(super) fn check(mut rest: &[u8], uid: &[u8; 16]) -> Result<(), ResponseError> {
     let mut found = false;
     while !rest.is_empty() {
         let tag = varint(&mut rest)?;
         match (tag >> 3, tag & 7) {
             (1, BYTES) => found = take(&mut rest)? == uid,
-            (2, BYTES) => return Err(Wrong::Refused(reason(take(&mut rest)?))),
-            (6, VARINT) if varint(&mut rest)? & 1 == 1 => return Err(Wrong::AskedAgain),
+            (2, BYTES) => return Err(ResponseError::Refused(reason(take(&mut rest)?))),
+            (6, VARINT) if varint(&mut rest)? & 1 == 1 => return Err(ResponseError::FullStateRequested),
             (6, VARINT) => {}
             (_, kind) => skip(&mut rest, kind)?,
         }
     }
-    if found { Ok(()) } else { Err(Wrong::Uid) }
+    if found { Ok(()) } else { Err(ResponseError::Uid) }
 }
 
 /// The hash of the remote configuration that a message offers.
-pub(super) fn offered(mut rest: &[u8]) -> Result<Option<&[u8]>, Wrong> {
+pub(super) fn offered(mut rest: &[u8]) -> Result<Option<&[u8]>, ResponseError> {
     while !rest.is_empty() {
         let tag = varint(&mut rest)?;
         match (tag >> 3, tag & 7) {
@@ -56,7 +56,7 @@ pub(super) fn offered(mut rest: &[u8]) -> Result<Option<&[u8]>, Wrong> {
                         (_, kind) => skip(&mut offer, kind)?,
                     }
                 }
-                return Err(Wrong::Malformed);
+                return Err(ResponseError::Malformed);
             }
             (_, kind) => skip(&mut rest, kind)?,
         }
@@ -64,19 +64,19 @@ pub(super) fn offered(mut rest: &[u8]) -> Result<Option<&[u8]>, Wrong> {
     Ok(None)
 }
 
-fn skip(rest: &mut &[u8], kind: u64) -> Result<(), Wrong> {
+fn skip(rest: &mut &[u8], kind: u64) -> Result<(), ResponseError> {
     let length = match kind {
         VARINT => return varint(rest).map(drop),
         BYTES => return take(rest).map(drop),
         FIXED64 => 8,
         FIXED32 => 4,
-        _ => return Err(Wrong::Malformed),
+        _ => return Err(ResponseError::Malformed),
     };
-    *rest = rest.get(length..).ok_or(Wrong::Malformed)?;
+    *rest = rest.get(length..).ok_or(ResponseError::Malformed)?;
     Ok(())
 }
 
-/// `error_message` of a ServerErrorResponse, or nothing.
+/// The `error_message` of a `ServerErrorResponse`, or a placeholder.
 fn reason(mut rest: &[u8]) -> String {
     while let Ok(tag) = varint(&mut rest) {
         match (tag >> 3, tag & 7) {
@@ -90,22 +90,22 @@ fn reason(mut rest: &[u8]) -> String {
     "no reason given".into()
 }
 
-fn varint(rest: &mut &[u8]) -> Result<u64, Wrong> {
+fn varint(rest: &mut &[u8]) -> Result<u64, ResponseError> {
     let mut value = 0;
     for index in 0..10 {
-        let (&byte, tail) = rest.split_first().ok_or(Wrong::Malformed)?;
+        let (&byte, tail) = rest.split_first().ok_or(ResponseError::Malformed)?;
         *rest = tail;
         value |= u64::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
             return Ok(value);
         }
     }
-    Err(Wrong::Malformed)
+    Err(ResponseError::Malformed)
 }
 
-fn take<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], Wrong> {
-    let length = usize::try_from(varint(rest)?).map_err(|_| Wrong::Malformed)?;
-    let (head, tail) = rest.split_at_checked(length).ok_or(Wrong::Malformed)?;
+fn take<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], ResponseError> {
+    let length = usize::try_from(varint(rest)?).map_err(|_| ResponseError::Malformed)?;
+    let (head, tail) = rest.split_at_checked(length).ok_or(ResponseError::Malformed)?;
     *rest = tail;
     Ok(head)
 }
@@ -117,26 +117,26 @@ mod tests {
 
     const UID: [u8; 16] = [7; 16];
 
-    fn checked(message: &ServerToAgent) -> Result<(), Wrong> {
+    fn checked(message: &ServerToAgent) -> Result<(), ResponseError> {
         check(&message.encode_to_vec(), &UID)
     }
 
     #[test]
-    fn a_plain_answer_passes_and_others_do_not() {
+    fn accepts_only_a_plain_response() {
         let good = ServerToAgent { instance_uid: UID.to_vec().into(), capabilities: 7, ..Default::default() };
         assert_eq!(checked(&good), Ok(()));
         let other = ServerToAgent { instance_uid: vec![8; 16].into(), ..Default::default() };
-        assert_eq!(checked(&other), Err(Wrong::Uid));
-        assert_eq!(checked(&ServerToAgent::default()), Err(Wrong::Uid));
+        assert_eq!(checked(&other), Err(ResponseError::Uid));
+        assert_eq!(checked(&ServerToAgent::default()), Err(ResponseError::Uid));
         let again = ServerToAgent { flags: 1, ..good.clone() };
-        assert_eq!(checked(&again), Err(Wrong::AskedAgain));
+        assert_eq!(checked(&again), Err(ResponseError::FullStateRequested));
         let refusal =
             ServerToAgent::refuse(UID.to_vec().into(), ServerErrorResponseType::BadRequest, "too odd");
-        assert_eq!(checked(&refusal), Err(Wrong::Refused("too odd".into())));
+        assert_eq!(checked(&refusal), Err(ResponseError::Refused("too odd".into())));
     }
 
     #[test]
-    fn an_offer_has_its_hash() {
+    fn extracts_the_offered_hash() {
         use opamp_proto::wire::{AgentConfigMap, AgentRemoteConfig};
         let config = AgentRemoteConfig {
             config: Some(AgentConfigMap::default()),
@@ -152,9 +152,9 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_answer_is_malformed() {
+    fn truncated_response_is_malformed() {
         let bytes = ServerToAgent { instance_uid: UID.to_vec().into(), ..Default::default() }.encode_to_vec();
-        assert_eq!(check(&bytes[..bytes.len() - 1], &UID), Err(Wrong::Malformed));
-        assert_eq!(check(&[0xff; 12], &UID), Err(Wrong::Malformed));
+        assert_eq!(check(&bytes[..bytes.len() - 1], &UID), Err(ResponseError::Malformed));
+        assert_eq!(check(&[0xff; 12], &UID), Err(ResponseError::Malformed));
     }
 }

@@ -1,5 +1,5 @@
-//! Asks Muster's API for a page of agents again and again while it is under load, and says how long the answers took.
-//! Runs on a thread of its own: on the load generator's thread it would measure the load generator.
+//! Measures API latency under load by repeatedly requesting a page of agents. Runs on its own thread, because on the
+//! load generator's thread it would measure the load generator.
 
 use std::{
     thread::JoinHandle,
@@ -11,23 +11,23 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
-    stream::{Inbox, Stream},
+    stream::{ReadBuffer, Stream},
     target::Target,
 };
 
-/// A page of the list of agents, as the console asks for it.
-const PAGE: &str = "/api/v1/agents?limit=100";
-const PAUSE: Duration = Duration::from_millis(15);
-/// How often a deployment is looked at.
-const LOOK: Duration = Duration::from_millis(50);
+/// The agent list request that the console makes.
+const AGENTS_PAGE_PATH: &str = "/api/v1/agents?limit=100";
+const REQUEST_INTERVAL: Duration = Duration::from_millis(15);
+/// Polling interval for a deployment.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An API to which somebody is logged in.
+/// An authenticated API endpoint.
 #[derive(Debug, Clone)]
 pub(super) struct Api {
     target: Target,
 }
 
-/// Milliseconds until the whole answer was there.
+/// Time to the complete response, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) struct Latency {
     pub(super) requests: usize,
@@ -36,11 +36,11 @@ pub(super) struct Latency {
     pub(super) worst: f64,
 }
 
-/// Requests on their way.
-pub(super) struct Asking(JoinHandle<anyhow::Result<Latency>>);
+/// A running latency measurement.
+pub(super) struct LatencyProbe(JoinHandle<anyhow::Result<Latency>>);
 
-impl Asking {
-    /// Waits for the last answer.
+impl LatencyProbe {
+    /// Waits for the measurement to finish.
     pub(super) fn join(self) -> anyhow::Result<Latency> {
         self.0.join().unwrap_or_else(|_| Err(anyhow::anyhow!("the API client thread panicked")))
     }
@@ -60,20 +60,20 @@ impl Api {
         let mut connection = Connection::open(Target::new(console, None, ca, false)?).await?;
         let body =
             serde_json::json!({ "username": "admin", "password": password, "want_token": true }).to_string();
-        let answer =
+        let response =
             connection.request("POST", "/api/v1/session", &body).await.context("cannot log in to the API")?;
-        let session: Session = serde_json::from_slice(&answer)?;
+        let session: Session = serde_json::from_slice(&response)?;
         Ok(Self { target: Target::new(console, Some(&session.token), ca, false)? })
     }
 
-    /// Where it is, with the login.
+    /// The API's address and credential.
     pub(super) const fn target(&self) -> &Target {
         &self.target
     }
 
-    /// Starts to ask, for `duration`.
-    pub(super) fn ask(self, duration: Duration) -> Asking {
-        Asking(std::thread::spawn(move || {
+    /// Starts measuring latency for `duration`.
+    pub(super) fn probe_latency(self, duration: Duration) -> LatencyProbe {
+        LatencyProbe(std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(self.sample(duration))
         }))
@@ -85,16 +85,16 @@ impl Api {
         let mut times = Vec::new();
         while Instant::now() < end {
             let start = Instant::now();
-            connection.request("GET", PAGE, "").await?;
+            connection.request("GET", AGENTS_PAGE_PATH, "").await?;
             times.push(start.elapsed());
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(REQUEST_INTERVAL).await;
         }
         Latency::of(times).context("no API requests were made")
     }
 }
 
-/// How long each kind of question took, by its name.
-pub(super) type Answers = Vec<(String, Latency)>;
+/// Latency by request name.
+pub(super) type NamedLatencies = Vec<(String, Latency)>;
 
 impl Latency {
     pub(super) fn of(mut times: Vec<Duration>) -> Option<Self> {
@@ -105,46 +105,46 @@ impl Latency {
     }
 }
 
-/// A connection on which requests are made one after the other.
+/// A connection for sequential requests.
 pub(super) struct Connection {
     target: Target,
     stream: Stream,
-    inbox: Inbox,
+    inbox: ReadBuffer,
 }
 
 impl Connection {
     pub(super) async fn open(target: Target) -> anyhow::Result<Self> {
-        Ok(Self { stream: target.connect().await?, target, inbox: Inbox::default() })
+        Ok(Self { stream: target.connect().await?, target, inbox: ReadBuffer::default() })
     }
 
-    /// A request with a body in JSON (`null`: none), and the answer, which may be empty.
+    /// Sends a JSON body (`null` for none) and returns the response, which may be empty.
     pub(super) async fn call(&mut self, method: &str, path: &str, body: Value) -> anyhow::Result<Value> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let answer = self.request(method, path, &body).await?;
-        if answer.is_empty() { Ok(Value::Null) } else { Ok(serde_json::from_slice(&answer)?) }
+        let response = self.request(method, path, &body).await?;
+        if response.is_empty() { Ok(Value::Null) } else { Ok(serde_json::from_slice(&response)?) }
     }
 
-    /// Deploys a Compose file; the number of the deployment.
+    /// Deploys a Compose file and returns the deployment's ID.
     pub(super) async fn deploy(&mut self, project: &str, compose: &str) -> anyhow::Result<String> {
         let body = json!({ "files": [{ "name": "compose.yaml", "text": compose }] });
-        let made = self.call("POST", &format!("/api/v1/projects/{project}/deployments"), body).await?;
-        made["id"].as_str().map(str::to_owned).context("a deployment without an id")
+        let created = self.call("POST", &format!("/api/v1/projects/{project}/deployments"), body).await?;
+        created["id"].as_str().map(str::to_owned).context("a deployment without an id")
     }
 
-    /// Waits until a deployment is over, and well.
+    /// Waits until a deployment has succeeded.
     pub(super) async fn until_done(&mut self, id: &str, within: Duration) -> anyhow::Result<()> {
         let end = Instant::now() + within;
         loop {
             let state = self.call("GET", &format!("/api/v1/deployments/{id}"), Value::Null).await?;
             match state["state"].as_str() {
                 Some("done") => return Ok(()),
-                Some("running") if Instant::now() < end => tokio::time::sleep(LOOK).await,
+                Some("running") if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
                 _ => bail!("the deployment did not succeed: {state}"),
             }
         }
     }
 
-    /// The body of the answer; anything but 200 or 201 is an error.
+    /// Returns the response body. Any status other than 2xx is an error.
     pub(super) async fn request(&mut self, method: &str, path: &str, body: &str) -> anyhow::Result<Vec<u8>> {
         let kind = if body.is_empty() { "" } else { "Content-Type: application/json\r\n" };
         let request = format!(
@@ -164,17 +164,17 @@ impl Connection {
         let length = header
             .lines()
             .find_map(|line| line.strip_prefix("content-length:")?.trim().parse::<usize>().ok());
-        let nothing = header.get(9..12) == Some("204");
-        let length = length.or(nothing.then_some(0));
+        let no_content = header.get(9..12) == Some("204");
+        let length = length.or(no_content.then_some(0));
         let length = length.with_context(|| format!("{path} returned no Content-Length"))?;
         while self.inbox.unread().len() < length {
             self.inbox.fill(&mut self.stream).await?;
         }
-        let answer = self.inbox.unread()[..length].to_vec();
+        let response = self.inbox.unread()[..length].to_vec();
         self.inbox.consume(length);
         let status = header.get(9..12).unwrap_or("???");
-        ensure!(status.starts_with("20"), "{path} returned {status}: {}", String::from_utf8_lossy(&answer));
-        Ok(answer)
+        ensure!(status.starts_with("20"), "{path} returned {status}: {}", String::from_utf8_lossy(&response));
+        Ok(response)
     }
 }
 

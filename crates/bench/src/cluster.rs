@@ -19,10 +19,10 @@ use super::server::Server;
 
 /// Connections per process, with room for an uneven spread below a limit of 20,000 open files.
 const PER_PROCESS: usize = 17_000;
-/// Nothing else takes ports on this address, so a restarted server finds its own free.
+/// Nothing else binds ports on this address, so a restarted server finds its ports free.
 const IP: Ipv4Addr = Ipv4Addr::new(127, 0, 5, 1);
-const GIVE_UP: Duration = Duration::from_secs(600);
-const POLL: Duration = Duration::from_millis(200);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ClusterArgs {
@@ -73,9 +73,9 @@ async fn measure(agents: usize, servers: usize) -> anyhow::Result<Limits> {
     }
     let sessions = cluster.until_connected("enrolling", agents).await?;
     cluster.until_stored(&api).await?;
-    limits.tell("Enrolment of all agents, s", start.elapsed().as_secs_f64());
+    limits.record("Enrolment of all agents, s", start.elapsed().as_secs_f64());
     let resident = cluster.sum(Process::resident)?;
-    limits.tell("Mean RSS of a server, MiB", (resident >> 20) as f64 / servers as f64);
+    limits.record("Mean RSS of a server, MiB", (resident >> 20) as f64 / servers as f64);
 
     let before = until(&api, "/api/v1/cluster", |_| true).await?;
     let leader = members(&before).find(|one| one["leader"] == true).context("no server leads")?;
@@ -85,16 +85,17 @@ async fn measure(agents: usize, servers: usize) -> anyhow::Result<Limits> {
     );
     let start = Instant::now();
     drop(cluster.servers.remove(0));
-    let led = async {
+    let new_leader = async {
         let is_successor = |one: &Value| one["leader"] == true && one["epoch"] != leader["epoch"];
         until(&api, "/api/v1/cluster", |now| members(now).any(is_successor)).await?;
         until(&api, "/api/v1/assignments", |_| true).await?;
         anyhow::Ok(start.elapsed())
     };
-    let (led, sessions) = tokio::try_join!(led, cluster.until_connected("leader killed", sessions + 1))?;
+    let (new_leader, sessions) =
+        tokio::try_join!(new_leader, cluster.until_connected("leader killed", sessions + 1))?;
     let now = cluster.until_stored(&api).await?;
-    limits.hold("kill -9 of the leader: until another leads, s", led.as_secs_f64(), 15.0);
-    limits.hold(
+    limits.record_with_limit("kill -9 of the leader: until another leads, s", new_leader.as_secs_f64(), 15.0);
+    limits.record_with_limit(
         "kill -9 of the leader: until all agents are connected, s",
         start.elapsed().as_secs_f64(),
         60.0,
@@ -106,13 +107,13 @@ async fn measure(agents: usize, servers: usize) -> anyhow::Result<Limits> {
     // The agents of a killed server count as connected until it is evicted.
     until(&api, "/api/v1/cluster", |now| members(now).all(|one| one["epoch"].as_u64() > newest)).await?;
     cluster.until_stored(&api).await?;
-    limits.hold(
+    limits.record_with_limit(
         "kill -9 of all servers: until all agents are connected, s",
         start.elapsed().as_secs_f64(),
         60.0,
     );
     let cpu = cluster.sum(|server| Ok(server.cpu()?.as_micros() as u64))?;
-    limits.tell("Server CPU time per reconnect, without PostgreSQL, µs", cpu as f64 / agents as f64);
+    limits.record("Server CPU time per reconnect, without PostgreSQL, µs", cpu as f64 / agents as f64);
     Ok(limits)
 }
 
@@ -147,8 +148,8 @@ impl Deployment {
         Ok(())
     }
 
-    fn sum(&self, figure: impl Fn(&Process) -> anyhow::Result<u64>) -> anyhow::Result<u64> {
-        self.servers.iter().map(|server| figure(&Process::new(server.pid())?)).sum()
+    fn sum(&self, metric: impl Fn(&Process) -> anyhow::Result<u64>) -> anyhow::Result<u64> {
+        self.servers.iter().map(|server| metric(&Process::new(server.pid())?)).sum()
     }
 
     /// Waits until every agent is connected and at least this many sessions were opened. Returns their number.
@@ -171,12 +172,12 @@ impl Deployment {
                 progress(&state);
                 return Ok(all.sessions);
             }
-            ensure!(start.elapsed() < GIVE_UP, "{state}{error}");
+            ensure!(start.elapsed() < WAIT_TIMEOUT, "{state}{error}");
             if seconds >= printed + 5 {
                 printed = seconds;
                 progress(&format!("{state}{error}"));
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -192,18 +193,19 @@ fn members(cluster: &Value) -> impl Iterator<Item = &Value> {
     cluster["servers"].as_array().into_iter().flatten()
 }
 
-/// Polls a route until its answer fits. Errors are expected while no server leads.
-async fn until(api: &Api, path: &str, holds: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+/// Polls a route until `predicate` holds. Errors are expected while there is no leader.
+async fn until(api: &Api, path: &str, predicate: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
     let start = Instant::now();
     loop {
         let request =
             async { Connection::open(api.target().clone()).await?.call("GET", path, Value::Null).await };
-        let last = match timeout(GIVE_UP, request).await.with_context(|| format!("{path} did not answer"))? {
-            Ok(answer) if holds(&answer) => return Ok(answer),
-            Ok(answer) => answer.to_string(),
-            Err(error) => format!("{error:#}"),
-        };
-        ensure!(start.elapsed() < GIVE_UP, "timed out waiting for {path}: {last}");
-        sleep(POLL).await;
+        let last =
+            match timeout(WAIT_TIMEOUT, request).await.with_context(|| format!("{path} did not answer"))? {
+                Ok(response) if predicate(&response) => return Ok(response),
+                Ok(response) => response.to_string(),
+                Err(error) => format!("{error:#}"),
+            };
+        ensure!(start.elapsed() < WAIT_TIMEOUT, "timed out waiting for {path}: {last}");
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,5 +1,5 @@
-//! How often a server wrote to its database: the count of transactions that SQLite itself keeps in the index of its
-//! write-ahead log, so that every write is in it, whoever made it.
+//! Counts a server's write transactions. Reads SQLite's own counter from the WAL index, so that every write is
+//! included.
 
 use std::{
     fs::File,
@@ -9,15 +9,15 @@ use std::{
 
 use anyhow::Context;
 
-/// Where the header of the index has its count (`iChange` of `WalIndexHdr`), in the machine's byte order.
-const CHANGES: u64 = 8;
+/// Offset of the counter (`iChange` of `WalIndexHdr`) in the index header. It is in native byte order.
+const CHANGE_COUNTER_OFFSET: u64 = 8;
 
-/// The database of a server that runs.
+/// The WAL index of a running server's database.
 #[derive(Debug)]
 pub(super) struct Commits(PathBuf);
 
 impl Commits {
-    /// Of the database in this data folder.
+    /// Finds the index in a data directory.
     pub(super) fn of(data: &Path) -> anyhow::Result<Self> {
         let mut indexes = std::fs::read_dir(data)?
             .filter_map(|entry| Some(entry.ok()?.path()))
@@ -26,10 +26,10 @@ impl Commits {
         Ok(Self(index))
     }
 
-    /// Transactions that wrote something, so far.
+    /// Number of write transactions so far.
     pub(super) fn count(&self) -> anyhow::Result<u32> {
         let mut bytes = [0; 4];
-        File::open(&self.0)?.read_exact_at(&mut bytes, CHANGES)?;
+        File::open(&self.0)?.read_exact_at(&mut bytes, CHANGE_COUNTER_OFFSET)?;
         Ok(u32::from_ne_bytes(bytes))
     }
 }

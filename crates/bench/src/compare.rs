@@ -1,6 +1,6 @@
-//! `muster bench compare`: the same loads on Muster and on a yardstick, in turns and in the same sitting, because the
-//! figures of one server alone say more about the machine and the hour. Each load is a process of its own, so that its
-//! processor time is only its own. `table` prints what comes out.
+//! `muster bench compare`: runs the same workloads on Muster and on a baseline server, alternating within one run,
+//! because absolute numbers mostly reflect the machine and its current load. Each workload runs in its own process, so
+//! that its CPU time is measured separately. `table` prints the results.
 
 use std::{
     io::Write,
@@ -12,8 +12,8 @@ use anyhow::{Context, ensure};
 use clap::ValueEnum;
 
 use super::{
-    measure::{Figures, Mode},
-    process::held,
+    measure::{Mode, RunMetrics},
+    process::kill_with_parent,
     server::Server,
     table::{self, Outcome},
 };
@@ -41,16 +41,16 @@ pub(super) struct CompareArgs {
     quick: bool,
 }
 
-/// Agents in the closed loops and in `push`.
+/// Number of agents in the closed-loop workloads and in `push`.
 const CONNECTIONS: usize = 1_000;
 
-/// One load in a comparison.
+/// One workload of a comparison.
 struct Step {
     mode: Mode,
     agents: usize,
     seconds: u32,
     interval: u32,
-    /// Whether Muster's API is asked meanwhile.
+    /// Whether to query Muster's API during the workload.
     api: bool,
 }
 
@@ -95,25 +95,25 @@ impl Step {
         if let Some(control) = &server.control {
             command.args(["--push-url", control]);
         }
-        let mut command = held(&command)?;
+        let mut command = kill_with_parent(&command)?;
         command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot start the load generator")
     }
 
-    fn run(&self, server: &Server) -> anyhow::Result<Figures> {
+    fn run(&self, server: &Server) -> anyhow::Result<RunMetrics> {
         finish(self.start(server)?)
     }
 }
 
-fn finish(child: Child) -> anyhow::Result<Figures> {
+fn finish(child: Child) -> anyhow::Result<RunMetrics> {
     let output = child.wait_with_output()?;
     ensure!(output.status.success(), "the load generator failed");
     serde_json::from_slice(&output.stdout).context("the load generator printed no results")
 }
 
-/// The closed loops, in the order in which they run.
-const CLOSED: [Mode; 5] = [Mode::Status, Mode::Heartbeat, Mode::Http, Mode::HttpGzip, Mode::Joins];
+/// The closed-loop workloads, in execution order.
+const CLOSED_LOOP_MODES: [Mode; 5] = [Mode::Status, Mode::Heartbeat, Mode::Http, Mode::HttpGzip, Mode::Joins];
 
-/// Runs the comparison and prints the table. Missed goals are printed, not failed; wrong answers fail.
+/// Runs the comparison and prints the table. A missed target is only printed; an invalid response fails the run.
 pub(super) fn run(args: CompareArgs) -> anyhow::Result<()> {
     ensure!(
         args.yardstick.exists(),
@@ -125,99 +125,100 @@ pub(super) fn run(args: CompareArgs) -> anyhow::Result<()> {
     let mut outcomes: Vec<Outcome> = Vec::new();
     for round in 0..rounds {
         progress(&format!("round {} of {rounds}", round + 1));
-        for (mode, ours, yardstick) in one_round(&args, &program, round % 2 == 1)? {
+        for (mode, ours, baseline) in one_round(&args, &program, round % 2 == 1)? {
             let index = outcomes.iter().position(|outcome| outcome.mode == mode).unwrap_or_else(|| {
-                outcomes.push(Outcome { mode, ours: Vec::new(), yardstick: Vec::new() });
+                outcomes.push(Outcome { mode, ours: Vec::new(), baseline: Vec::new() });
                 outcomes.len() - 1
             });
             outcomes[index].ours.push(ours);
-            outcomes[index].yardstick.extend(yardstick);
+            outcomes[index].baseline.extend(baseline);
         }
     }
     write!(std::io::stdout(), "{}", table::comparison(&outcomes, rounds, args.quick, args.tls))?;
-    for (name, figures) in outcomes.iter().flat_map(Outcome::named) {
+    for (name, metrics) in outcomes.iter().flat_map(Outcome::named) {
         ensure!(
-            figures.errors == 0,
+            metrics.errors == 0,
             "{name}: {} responses were invalid or missing; first: {}",
-            figures.errors,
-            figures.first_error.as_deref().unwrap_or("unknown")
+            metrics.errors,
+            metrics.first_error.as_deref().unwrap_or("unknown")
         );
     }
     Ok(())
 }
 
-/// Every load once on each side. `swapped`: the yardstick goes first.
+/// Runs every workload once on each server. With `swapped`, the baseline goes first.
 fn one_round(
     args: &CompareArgs,
     program: &Path,
     swapped: bool,
-) -> anyhow::Result<Vec<(Mode, Figures, Option<Figures>)>> {
+) -> anyhow::Result<Vec<(Mode, RunMetrics, Option<RunMetrics>)>> {
     let wanted = |mode: &Mode| args.only.is_empty() || args.only.contains(mode);
-    let mut found = Vec::new();
-    let closed: Vec<Mode> = CLOSED.into_iter().filter(wanted).collect();
+    let mut results = Vec::new();
+    let closed: Vec<Mode> = CLOSED_LOOP_MODES.into_iter().filter(wanted).collect();
     if !closed.is_empty() {
-        let (ours, yardstick) =
-            (Server::muster(program, args.tls)?, Server::yardstick(&args.yardstick, args.tls, false)?);
+        let (ours, baseline) =
+            (Server::muster(program, args.tls)?, Server::baseline(&args.yardstick, args.tls, false)?);
         for mode in closed {
             let step = Step::of(mode, args.quick);
-            let (first, second) = if swapped { (&yardstick, &ours) } else { (&ours, &yardstick) };
-            let figures = (step.run(first)?, step.run(second)?);
-            let (ours, yardstick) = if swapped { (figures.1, figures.0) } else { figures };
-            report(mode, &ours, Some(&yardstick));
-            found.push((mode, ours, Some(yardstick)));
+            let (first, second) = if swapped { (&baseline, &ours) } else { (&ours, &baseline) };
+            let metrics = (step.run(first)?, step.run(second)?);
+            let (ours, baseline) = if swapped { (metrics.1, metrics.0) } else { metrics };
+            report(mode, &ours, Some(&baseline));
+            results.push((mode, ours, Some(baseline)));
         }
     }
     for mode in [Mode::Ramp, Mode::Push].into_iter().filter(wanted) {
-        let (ours, yardstick) = (
+        let (ours, baseline) = (
             Server::muster(program, args.tls)?,
-            Server::yardstick(&args.yardstick, args.tls, mode == Mode::Push)?,
+            Server::baseline(&args.yardstick, args.tls, mode == Mode::Push)?,
         );
         let step = Step::of(mode, args.quick);
-        let (ours, yardstick) = match swapped {
-            false => (step.run(&ours)?, step.run(&yardstick)?),
+        let (ours, baseline) = match swapped {
+            false => (step.run(&ours)?, step.run(&baseline)?),
             true => {
-                let yardstick = step.run(&yardstick)?;
-                (step.run(&ours)?, yardstick)
+                let baseline = step.run(&baseline)?;
+                (step.run(&ours)?, baseline)
             }
         };
-        report(mode, &ours, Some(&yardstick));
-        found.push((mode, ours, Some(yardstick)));
+        report(mode, &ours, Some(&baseline));
+        results.push((mode, ours, Some(baseline)));
     }
     for mode in [Mode::Fleet, Mode::Mix].into_iter().filter(wanted) {
-        let (ours, yardstick) = (
+        let (ours, baseline) = (
             Server::muster(program, args.tls)?,
-            Server::yardstick(&args.yardstick, args.tls, mode == Mode::Mix)?,
+            Server::baseline(&args.yardstick, args.tls, mode == Mode::Mix)?,
         );
         let step = Step::of(mode, args.quick);
-        // Both fleets at once: they leave the machine mostly idle, and both sides then have the very same minute.
-        let running = (step.start(&ours)?, step.start(&yardstick)?);
-        let figures = (finish(running.0), finish(running.1));
-        let (ours, yardstick) = (figures.0?, figures.1?);
-        report(mode, &ours, Some(&yardstick));
-        found.push((mode, ours, Some(yardstick)));
+        // Run both fleets concurrently: they leave the machine mostly idle, and both servers then see the same
+        // conditions.
+        let running = (step.start(&ours)?, step.start(&baseline)?);
+        let metrics = (finish(running.0), finish(running.1));
+        let (ours, baseline) = (metrics.0?, metrics.1?);
+        report(mode, &ours, Some(&baseline));
+        results.push((mode, ours, Some(baseline)));
     }
     if wanted(&Mode::Idle) {
         let ours = Step::of(Mode::Idle, args.quick).run(&Server::muster(program, true)?)?;
         report(Mode::Idle, &ours, None);
-        found.push((Mode::Idle, ours, None));
+        results.push((Mode::Idle, ours, None));
     }
-    // Once is enough: it is no ratio, and filling a store takes a minute.
+    // Skipped in swapped rounds: it is not a ratio, and filling a store takes a minute.
     if wanted(&Mode::Inventory) && !swapped {
         let ours = Step::of(Mode::Inventory, args.quick).run(&Server::muster(program, false)?)?;
         report(Mode::Inventory, &ours, None);
-        found.push((Mode::Inventory, ours, None));
+        results.push((Mode::Inventory, ours, None));
     }
-    Ok(found)
+    Ok(results)
 }
 
-fn report(mode: Mode, ours: &Figures, yardstick: Option<&Figures>) {
-    progress(&format!("{mode:?}, muster: {}", table::sentences(mode, ours).replace('\n', "; ")));
-    if let Some(figures) = yardstick {
-        progress(&format!("{mode:?}, yardstick: {}", table::sentences(mode, figures).replace('\n', "; ")));
+fn report(mode: Mode, ours: &RunMetrics, baseline: Option<&RunMetrics>) {
+    progress(&format!("{mode:?}, muster: {}", table::summary(mode, ours).replace('\n', "; ")));
+    if let Some(metrics) = baseline {
+        progress(&format!("{mode:?}, yardstick: {}", table::summary(mode, metrics).replace('\n', "; ")));
     }
 }
 
 pub(super) fn progress(text: &str) {
-    // A closed standard error is no reason to stop measuring.
+    // A closed standard error must not stop the measurement.
     let _ = writeln!(std::io::stderr(), "{text}");
 }

@@ -1,5 +1,5 @@
-//! `muster bench reconcile` and `muster bench start`: what the agent of a host costs, and how quickly it starts containers,
-//! on this machine's own container engine. Needs root, like every host; tests/lab/bench runs both on a host of the lab.
+//! `muster bench reconcile` and `muster bench start`: the host agent's overhead and container start latency, on this
+//! machine's container engine. Needs root, like every host; tests/lab/bench runs both on a lab host.
 
 mod ground;
 mod options;
@@ -46,20 +46,20 @@ pub(super) struct StartArgs {
     times: u32,
 }
 
-/// Measures and prints a table. Missed limits are printed, not failed.
+/// Measures and prints a table. A missed limit is printed but does not fail the run.
 pub(super) fn reconcile(args: &ReconcileArgs) -> anyhow::Result<()> {
     let (replicas, seconds) = if args.engine.quick { (3, 31) } else { (args.replicas, args.seconds) };
     let window = Duration::from_secs(seconds.into());
-    let limits = runtime()?.block_on(reconcile::measured(&args.engine, replicas, window))?;
+    let limits = runtime()?.block_on(reconcile::measure(&args.engine, replicas, window))?;
     let title = format!("an agent with {replicas} replicas and nothing to do");
     write!(std::io::stdout(), "{}", limits.table(&title, args.engine.quick))?;
     Ok(())
 }
 
-/// Measures and prints a table. Missed limits are printed, not failed.
+/// Measures and prints a table. A missed limit is printed but does not fail the run.
 pub(super) fn start(args: &StartArgs) -> anyhow::Result<()> {
     let times = if args.engine.quick { 2 } else { args.times };
-    let limits = runtime()?.block_on(start::measured(&args.engine, times))?;
+    let limits = runtime()?.block_on(start::measure(&args.engine, times))?;
     write!(std::io::stdout(), "{}", limits.table("starting a container", args.engine.quick))?;
     Ok(())
 }

@@ -14,15 +14,15 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::agent::Agent;
-use super::load::{CONNECTING, patient};
-use super::message::{Kind, Voice};
-use super::process::{held, reserve_descriptors};
+use super::load::{CONCURRENT_CONNECTS, with_timeout};
+use super::message::{Kind, MessageEncoder};
+use super::process::{kill_with_parent, reserve_descriptors};
 use super::target::Target;
 
 const HEARTBEAT: Duration = Duration::from_secs(30);
 const BACKOFF: backoff::Exponential = backoff::Exponential::seconds(1, 16);
 /// How long a server that refused a connection is skipped.
-const SKIP: Duration = Duration::from_millis(500);
+const SKIP_DURATION: Duration = Duration::from_millis(500);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct GeneratorArgs {
@@ -36,12 +36,12 @@ pub(super) struct GeneratorArgs {
     token: String,
 }
 
-/// What a generator prints ten times a second.
+/// The status that a generator prints ten times a second.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Status {
     /// Agents whose report was answered on their current connection.
     pub(super) connected: usize,
-    /// Such connections so far.
+    /// Total number of such connections so far.
     pub(super) sessions: usize,
     pub(super) last_error: Option<String>,
 }
@@ -72,7 +72,7 @@ impl Generator {
     pub(super) fn start(agents: usize, urls: &[String], token: &str) -> anyhow::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["bench", "generator", &agents.to_string()]).args(urls).env("MUSTER_BENCH_TOKEN", token);
-        let mut child = held(&command)?.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+        let mut child = kill_with_parent(&command)?.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         let lines = BufReader::new(child.stdout.take().context("the load generator has no output")?).lines();
         let status = Arc::new(Mutex::new(Status::default()));
         let latest = status.clone();
@@ -105,14 +105,14 @@ pub(super) fn run(args: &GeneratorArgs) -> anyhow::Result<()> {
     });
     let fleet = Arc::new(Fleet {
         upstreams: upstreams.collect::<anyhow::Result<_>>()?,
-        joining: Semaphore::new(CONNECTING),
+        joining: Semaphore::new(CONCURRENT_CONNECTS),
         connected: AtomicUsize::new(0),
         sessions: AtomicUsize::new(0),
         last_error: Mutex::default(),
     });
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         for _ in 0..args.agents {
-            tokio::spawn(fleet.clone().live(fastrand::Rng::with_seed(getrandom::u64()?)));
+            tokio::spawn(fleet.clone().run_agent(fastrand::Rng::with_seed(getrandom::u64()?)));
         }
         loop {
             sleep(Duration::from_millis(100)).await;
@@ -127,13 +127,13 @@ pub(super) fn run(args: &GeneratorArgs) -> anyhow::Result<()> {
 }
 
 impl Fleet {
-    async fn live(self: Arc<Self>, mut random: fastrand::Rng) {
-        let (mut voice, mut retry) = (Voice::new(&mut random), 0);
+    async fn run_agent(self: Arc<Self>, mut random: fastrand::Rng) {
+        let (mut encoder, mut retry) = (MessageEncoder::new(&mut random), 0);
         let mut first = self.joining.acquire().await.ok();
         loop {
             if let Some(upstream) = self.least_connected() {
                 upstream.connections.fetch_add(1, Relaxed);
-                let error = match patient(Agent::reconnect(&upstream.target, &mut voice)).await {
+                let error = match with_timeout(Agent::reconnect(&upstream.target, &mut encoder)).await {
                     Ok(mut agent) => {
                         drop(first.take());
                         retry = 0;
@@ -142,7 +142,7 @@ impl Fleet {
                         let Err(error) =
                             heartbeats(&mut agent, &upstream.target, HEARTBEAT.mul_f64(random.f64())).await;
                         self.connected.fetch_sub(1, Relaxed);
-                        voice = agent.into_voice();
+                        encoder = agent.into_encoder();
                         error
                     }
                     Err(error) => error,
@@ -163,7 +163,7 @@ impl Fleet {
     }
 
     fn least_connected(&self) -> Option<&Upstream> {
-        let is_up = |it: &&Upstream| lock(&it.refused_at).is_none_or(|at| at.elapsed() > SKIP);
+        let is_up = |it: &&Upstream| lock(&it.refused_at).is_none_or(|at| at.elapsed() > SKIP_DURATION);
         self.upstreams.iter().filter(is_up).min_by_key(|it| it.connections.load(Relaxed))
     }
 }
@@ -173,12 +173,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 async fn heartbeats(agent: &mut Agent, target: &Target, mut wait: Duration) -> anyhow::Result<Infallible> {
-    let mut heartbeat = agent.repeated(target, Kind::Heartbeat);
+    let mut heartbeat = agent.template(target, Kind::Heartbeat);
     loop {
         if let Ok(error) = timeout(wait, agent.idle()).await {
             return Err(error);
         }
-        patient(agent.say(&mut heartbeat)).await?;
+        with_timeout(agent.send_and_wait(&mut heartbeat)).await?;
         wait = HEARTBEAT;
     }
 }

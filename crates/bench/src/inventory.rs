@@ -1,5 +1,5 @@
-//! How quickly the API answers with a hundred thousand agents in the store: each question that the console asks, a
-//! hundred times. The agents came, reported in full and left; nothing else goes on meanwhile.
+//! API latency with 100,000 stored agents: runs each of the console's queries 100 times. The agents have enrolled,
+//! reported in full and disconnected, and there is no other load.
 
 use std::{sync::Arc, time::Instant};
 
@@ -7,25 +7,25 @@ use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::{
-    api::{Answers, Api, Connection, Latency},
+    api::{Api, Connection, Latency, NamedLatencies},
     load::{self, Counts},
     target::Target,
 };
 
-/// How often each question is asked.
-const TIMES: usize = 100;
+/// Repetitions of each query.
+const REPETITIONS: usize = 100;
 
-/// A question, by its name in the table.
-struct Question {
+/// A query, with its name in the results table.
+struct Query {
     name: &'static str,
     method: &'static str,
     path: &'static str,
     body: Value,
 }
 
-fn questions() -> Vec<Question> {
-    let get = |name, path| Question { name, method: "GET", path, body: Value::Null };
-    let preview = |name, selector: &str| Question {
+fn queries() -> Vec<Query> {
+    let get = |name, path| Query { name, method: "GET", path, body: Value::Null };
+    let preview = |name, selector: &str| Query {
         name,
         method: "POST",
         path: "/api/v1/assignments/preview",
@@ -51,30 +51,30 @@ fn questions() -> Vec<Question> {
     ]
 }
 
-/// Fills the store with agents and asks.
+/// Fills the store with agents and measures the queries.
 pub(super) async fn run(
     target: &Target,
     api: Api,
     agents: usize,
     counts: &Arc<Counts>,
-) -> anyhow::Result<Answers> {
-    load::come_and_go(target, agents, counts).await?;
+) -> anyhow::Result<NamedLatencies> {
+    load::enrol_and_disconnect(target, agents, counts).await?;
     let mut connection = Connection::open(api.target().clone()).await?;
     let config = json!({ "name": "bench", "files": [{ "name": "a.yaml", "body": "a: 1\n" }] });
     connection.request("POST", "/api/v1/configs", &config.to_string()).await?;
     let assignment = json!({ "config": "bench", "selector": "os.type=plan9" });
     connection.request("POST", "/api/v1/assignments", &assignment.to_string()).await?;
-    let mut answers = Vec::new();
-    for question in questions() {
-        let body = if question.body.is_null() { String::new() } else { question.body.to_string() };
-        let mut times = Vec::with_capacity(TIMES);
-        for _ in 0..TIMES {
+    let mut latencies = Vec::new();
+    for query in queries() {
+        let body = if query.body.is_null() { String::new() } else { query.body.to_string() };
+        let mut times = Vec::with_capacity(REPETITIONS);
+        for _ in 0..REPETITIONS {
             let start = Instant::now();
-            connection.request(question.method, question.path, &body).await?;
+            connection.request(query.method, query.path, &body).await?;
             times.push(start.elapsed());
         }
         let latency = Latency::of(times).context("a query was never run")?;
-        answers.push((question.name.to_owned(), latency));
+        latencies.push((query.name.to_owned(), latency));
     }
-    Ok(answers)
+    Ok(latencies)
 }

@@ -17,7 +17,7 @@ use super::target::Target;
 
 const PARTS: [&str; 4] = ["base", "one", "two", "three"];
 const ROUNDS: u32 = 5;
-const LIMIT: Duration = Duration::from_secs(180);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct LayersArgs {
@@ -77,14 +77,15 @@ async fn measure(agents: u32, is_layered: bool) -> anyhow::Result<Cost> {
     let target = Target::new(&server.opamp, server.token.as_deref(), None, false)?;
     let (console, password) = server.api.as_ref().context("the server has no API")?;
     let counts = Arc::new(Counts::default());
-    let _living = load::obey(load::bring_up_configurable(&target, agents as usize).await?, &target, &counts);
+    let _running =
+        load::apply_offers(load::bring_up_configurable(&target, agents as usize).await?, &target, &counts);
     let mut api = Connection::open(Api::log_in(console, password, None).await?.target().clone()).await?;
     let groups: Vec<_> = PARTS.chunks(if is_layered { 1 } else { PARTS.len() }).collect();
     let value = if is_layered { "${attr:host.name}" } else { "host-00000" };
     let mut goal = 0;
     let mut delivered = async || {
         goal += u64::from(agents);
-        let end = Instant::now() + LIMIT;
+        let end = Instant::now() + DELIVERY_TIMEOUT;
         while counts.done() < goal {
             ensure!(counts.errors().0 == 0, "an agent failed: {}", counts.errors().1.unwrap_or_default());
             ensure!(Instant::now() < end, "{} offers were not answered in time", goal - counts.done());
@@ -92,7 +93,7 @@ async fn measure(agents: u32, is_layered: bool) -> anyhow::Result<Cost> {
         }
         // Results are stored within a second.
         sleep(Duration::from_millis(1500)).await;
-        process.quiet(Duration::from_millis(500), Duration::from_secs(10)).await
+        process.wait_until_idle(Duration::from_millis(500), Duration::from_secs(10)).await
     };
     for (index, parts) in groups.iter().enumerate() {
         let new = json!({ "name": parts[0], "files": files(parts, 0, value) });

@@ -1,8 +1,8 @@
-//! `muster bench`: puts the load of many agents on an OpAMP server and measures what the server pays for it. `compare`
-//! measures Muster beside a small server on opamp-go. What the figures mean: docs/guide/benchmarks.md.
+//! `muster bench`: generates the load of many agents on an OpAMP server and measures the server's resource usage.
+//! `compare` benchmarks Muster against a small opamp-go server. docs/guide/benchmarks.md explains the metrics.
 //!
-//! Reading order: `measure` (what is measured), `load` (what the agents do), `agent`, `message`; then `compare`, `table`. Of
-//! hosts: `hosts` (simulated ones on one server), `engine` (one agent on a real container engine).
+//! Start with `measure` (metrics), `load` (agent workloads), `agent` and `message`, then `compare` and `table`. The
+//! host benchmarks are `hosts` (simulated hosts on one server) and `engine` (one agent on a real container engine).
 
 mod agent;
 mod answer;
@@ -36,7 +36,7 @@ use std::{io::Write, path::PathBuf, time::Duration};
 use anyhow::Context;
 
 use api::Api;
-use measure::{Figures, Mode, Plan};
+use measure::{Mode, Plan, RunMetrics};
 use process::Process;
 use server::Server;
 use target::Target;
@@ -128,7 +128,7 @@ struct LoadArgs {
     json: bool,
 }
 
-/// Runs `muster bench`. Fails if the load cannot be put on the server, or if the server answered wrongly.
+/// Runs `muster bench`. Fails if the load cannot be generated or the server sends an invalid response.
 pub fn run(args: Args) -> anyhow::Result<()> {
     match args.command {
         Command::Load(args) => load(args),
@@ -142,7 +142,7 @@ pub fn run(args: Args) -> anyhow::Result<()> {
         Command::Hosts(args) => hosts::run(&args),
         Command::Reconcile(args) => engine::reconcile(&args),
         Command::Start(args) => engine::start(&args),
-        Command::Held(args) => process::become_held(&args),
+        Command::Held(args) => process::exec_with_pdeathsig(&args),
     }
 }
 
@@ -155,20 +155,19 @@ fn load(args: LoadArgs) -> anyhow::Result<()> {
     } else {
         tokio::runtime::Builder::new_current_thread().enable_all().build()?
     };
-    let figures = runtime.block_on(measured(&args))?;
-    let text =
-        if args.json { serde_json::to_string(&figures)? } else { table::sentences(args.mode, &figures) };
+    let metrics = runtime.block_on(run_workload(&args))?;
+    let text = if args.json { serde_json::to_string(&metrics)? } else { table::summary(args.mode, &metrics) };
     writeln!(std::io::stdout(), "{text}")?;
-    // With --json the reader decides.
-    match &figures.first_error {
+    // With `--json`, the consumer decides whether errors are fatal.
+    match &metrics.first_error {
         Some(first) if !args.json => {
-            anyhow::bail!("{} responses were invalid or missing; first: {first}", figures.errors)
+            anyhow::bail!("{} responses were invalid or missing; first: {first}", metrics.errors)
         }
         _ => Ok(()),
     }
 }
 
-async fn measured(args: &LoadArgs) -> anyhow::Result<Figures> {
+async fn run_workload(args: &LoadArgs) -> anyhow::Result<RunMetrics> {
     let started = match args.url {
         Some(_) => None,
         None => Some(Server::muster(&std::env::current_exe()?, args.tls)?),

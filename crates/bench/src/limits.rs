@@ -1,32 +1,32 @@
-//! Figures beside the limits that they are held against, as a Markdown table: for what has no yardstick.
+//! A Markdown table of metrics and their limits, for benchmarks without a baseline.
 
 use super::table::{machine, number};
 
-/// A figure with what it must not exceed.
+/// A metric with an optional upper limit.
 #[derive(Debug)]
 pub(super) struct Limit {
     name: String,
-    figure: f64,
-    /// `None`: it is only told.
-    most: Option<f64>,
+    value: f64,
+    /// `None` for an informational metric.
+    max: Option<f64>,
 }
 
-/// Figures in the order in which they are shown.
+/// Metrics in display order.
 #[derive(Debug, Default)]
 pub(super) struct Limits(Vec<Limit>);
 
 impl Limits {
-    /// A figure that must not be above `most`.
-    pub(super) fn hold(&mut self, name: impl Into<String>, figure: f64, most: f64) {
-        self.0.push(Limit { name: name.into(), figure, most: Some(most) });
+    /// Records a metric that must not exceed `max`.
+    pub(super) fn record_with_limit(&mut self, name: impl Into<String>, value: f64, max: f64) {
+        self.0.push(Limit { name: name.into(), value, max: Some(max) });
     }
 
-    /// A figure that says what the others mean.
-    pub(super) fn tell(&mut self, name: impl Into<String>, figure: f64) {
-        self.0.push(Limit { name: name.into(), figure, most: None });
+    /// Records an informational metric.
+    pub(super) fn record(&mut self, name: impl Into<String>, value: f64) {
+        self.0.push(Limit { name: name.into(), value, max: None });
     }
 
-    /// The table, with the machine that it was made on.
+    /// Formats the table, preceded by a description of this machine.
     pub(super) fn table(&self, title: &str, quick: bool) -> String {
         let mut text = format!("{}\n\n", machine());
         if quick {
@@ -40,9 +40,9 @@ impl Limits {
 
 impl Limit {
     fn line(&self) -> String {
-        let most = self.most.map_or(String::new(), |most| format!("≤ {}", number(most)));
-        let met = self.most.map_or("", |most| if self.figure <= most { "met" } else { "missed" });
-        format!("| {} | {} | {most} | {met} |\n", self.name, number(self.figure))
+        let max = self.max.map_or(String::new(), |max| format!("≤ {}", number(max)));
+        let status = self.max.map_or("", |max| if self.value <= max { "met" } else { "missed" });
+        format!("| {} | {} | {max} | {status} |\n", self.name, number(self.value))
     }
 }
 
@@ -51,8 +51,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_figure_is_held_against_its_limit() {
-        let line = |figure, most| Limit { name: "bytes".into(), figure, most }.line();
+    fn value_is_compared_with_its_limit() {
+        let line = |value, max| Limit { name: "bytes".into(), value, max }.line();
         assert_eq!(line(16_384.0, Some(16_384.0)), "| bytes | 16,384 | ≤ 16,384 | met |\n");
         assert_eq!(line(16_385.0, Some(16_384.0)), "| bytes | 16,385 | ≤ 16,384 | missed |\n");
         assert_eq!(line(1.25, None), "| bytes | 1.25 |  |  |\n");

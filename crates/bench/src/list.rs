@@ -20,10 +20,10 @@ use super::target::Target;
 
 const P99_LIMIT_MS: f64 = 300.0;
 const REQUESTS: usize = 100;
-/// Connections that enrol agents at once.
-const ENROLLING: u32 = 500;
-/// Agents between two progress lines.
-const STEP: u32 = 100_000;
+/// Number of connections that enrol agents concurrently.
+const ENROL_CONNECTIONS: u32 = 500;
+/// Number of agents between progress lines.
+const PROGRESS_STEP: u32 = 100_000;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
@@ -44,11 +44,11 @@ enum Database {
     Postgresql,
 }
 
-/// A list, and the agents that it must count.
+/// A list query, and a predicate for the agents that it must count.
 struct Query {
     name: &'static str,
     filters: &'static str,
-    /// The agent selectors of the caller's scope; none: no scope.
+    /// The agent selectors of the caller's scope; empty for no scope.
     scope: &'static [&'static str],
     matches: fn(Profile) -> bool,
 }
@@ -112,7 +112,7 @@ const QUERIES: [Query; 9] = [
 
 pub(super) fn run(args: &ListArgs) -> anyhow::Result<()> {
     let agents = args.agents.unwrap_or(if args.quick { 2_000 } else { 1_000_000 });
-    reserve_descriptors(ENROLLING as usize)?;
+    reserve_descriptors(ENROL_CONNECTIONS as usize)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut limits = Limits::default();
     for database in &args.database {
@@ -145,8 +145,8 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
         targets.push(Target::new(&server.opamp, Some(&token), None, false)?);
     }
     let start = Instant::now();
-    for first in (0..agents).step_by(STEP as usize) {
-        let end = agents.min(first + STEP);
+    for first in (0..agents).step_by(PROGRESS_STEP as usize) {
+        let end = agents.min(first + PROGRESS_STEP);
         for (group, target) in targets.iter().enumerate() {
             let numbers: Vec<_> =
                 (first..end).filter(|number| token_of(Profile::of(*number)) == group).collect();
@@ -154,7 +154,7 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
         }
         progress(&format!("{name}: {end} of {agents} agents stored after {} s", start.elapsed().as_secs()));
     }
-    Process::new(server.pid())?.quiet(Duration::from_secs(2), Duration::from_secs(30)).await?;
+    Process::new(server.pid())?.wait_until_idle(Duration::from_secs(2), Duration::from_secs(30)).await?;
 
     for query in QUERIES {
         let scope = (!query.scope.is_empty()).then(|| json!({ "agents": query.scope }));
@@ -175,8 +175,8 @@ async fn measure(database: Database, agents: u32, limits: &mut Limits) -> anyhow
         let Latency { p50, p99, .. } = Latency::of(times).context("no requests were made")?;
         let row = format!("{name}, {} ({expected} match)", query.name);
         progress(&format!("{row}: p50 {p50:.1} ms, p99 {p99:.1} ms"));
-        limits.tell(format!("{row}, p50, ms"), p50);
-        limits.hold(format!("{row}, p99, ms"), p99, P99_LIMIT_MS);
+        limits.record(format!("{row}, p50, ms"), p50);
+        limits.record_with_limit(format!("{row}, p99, ms"), p99, P99_LIMIT_MS);
     }
     Ok(())
 }
@@ -188,20 +188,21 @@ fn token_of(agent: Profile) -> usize {
 
 /// Creates an enrolment token or an API token.
 async fn token(admin: &Target, kind: &str, body: Value) -> anyhow::Result<String> {
-    let made = Connection::open(admin.clone()).await?.call("POST", &format!("/api/v1/{kind}"), body).await?;
-    made["token"].as_str().map(str::to_owned).context("the server returned no token")
+    let created =
+        Connection::open(admin.clone()).await?.call("POST", &format!("/api/v1/{kind}"), body).await?;
+    created["token"].as_str().map(str::to_owned).context("the server returned no token")
 }
 
-/// Each connection carries many agents, one after the other.
+/// Enrols many agents in sequence on each connection.
 async fn enrol(target: &Target, numbers: &[u32]) -> anyhow::Result<()> {
     let mut workers = JoinSet::new();
-    for numbers in numbers.chunks(numbers.len().div_ceil(ENROLLING as usize).max(1)) {
+    for numbers in numbers.chunks(numbers.len().div_ceil(ENROL_CONNECTIONS as usize).max(1)) {
         let (target, numbers) = (target.clone(), numbers.to_vec());
         workers.spawn(async move {
             let mut random = fastrand::Rng::with_seed(getrandom::u64()?);
             let mut agent = Agent::connect(&target, Transport::Http { gzip: false }, &mut random).await?;
             for number in numbers {
-                agent.visit(&target, Profile::of(number), &mut random).await?;
+                agent.enrol_and_disconnect(&target, Profile::of(number), &mut random).await?;
             }
             anyhow::Ok(())
         });

@@ -1,5 +1,5 @@
-//! The loads themselves: agents are brought up, put to work for a while, and counted. What the server pays for it is
-//! measured by `measure`; nothing here looks at the server's process.
+//! The workloads: connect agents, run them for a while and count the results. `measure` measures the server; nothing
+//! here inspects its process.
 
 use std::{
     future::Future,
@@ -20,12 +20,12 @@ use super::{
     target::Target,
 };
 
-/// An answer that takes longer counts as lost.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// How many agents connect at the same time.
-pub(super) const CONNECTING: usize = 64;
+/// A slower response counts as lost.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Number of agents that connect concurrently.
+pub(super) const CONCURRENT_CONNECTS: usize = 64;
 
-/// What has happened so far; shared by all agents of a run.
+/// Counters shared by all agents of a run.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     done: AtomicU64,
@@ -34,12 +34,12 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// Messages or joins that were answered as they should be.
+    /// Number of successful messages or joins.
     pub(super) fn done(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// How many failed, and the first failure.
+    /// The number of failures, and the first one.
     pub(super) fn errors(&self) -> (u64, Option<String>) {
         let first = self.first_error.lock().map(|text| text.clone()).unwrap_or_default();
         (self.errors.load(Ordering::Relaxed), first)
@@ -52,7 +52,7 @@ impl Counts {
         }
     }
 
-    /// Counts an attempt; says whether it succeeded.
+    /// Counts an attempt and returns whether it succeeded.
     pub(super) fn count(&self, result: anyhow::Result<()>) -> bool {
         match result {
             Ok(()) => {
@@ -67,12 +67,12 @@ impl Counts {
     }
 }
 
-pub(super) async fn patient<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    timeout(PATIENCE, work).await.context("timed out waiting for the server")?
+pub(super) async fn with_timeout<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    timeout(RESPONSE_TIMEOUT, work).await.context("timed out waiting for the server")?
 }
 
-/// Brings up `count` agents, each with its full report answered. Any failure ends the run: a load on fewer agents
-/// than asked for would be a wrong figure.
+/// Connects `count` agents and waits for the response to each full report. Any failure ends the run, because fewer
+/// agents would skew the results.
 pub(super) async fn bring_up(
     target: &Target,
     transport: Transport,
@@ -88,15 +88,15 @@ async fn bring_up_as(
     kind: fn(Agent) -> Agent,
 ) -> anyhow::Result<Vec<Agent>> {
     let mut joining = Vec::new();
-    for worker in 0..CONNECTING.min(count) {
+    for worker in 0..CONCURRENT_CONNECTS.min(count) {
         let target = target.clone();
-        let share = count / CONNECTING + usize::from(worker < count % CONNECTING);
+        let share = count / CONCURRENT_CONNECTS + usize::from(worker < count % CONCURRENT_CONNECTS);
         joining.push(tokio::spawn(async move {
             let mut random = fastrand::Rng::with_seed(getrandom::u64()?);
             let mut agents = Vec::with_capacity(share);
             for _ in 0..share {
-                let mut agent = kind(patient(Agent::connect(&target, transport, &mut random)).await?);
-                patient(agent.report(&target)).await?;
+                let mut agent = kind(with_timeout(Agent::connect(&target, transport, &mut random)).await?);
+                with_timeout(agent.report(&target)).await?;
                 agents.push(agent);
             }
             anyhow::Ok(agents)
@@ -109,19 +109,23 @@ async fn bring_up_as(
     Ok(agents)
 }
 
-/// Brings up agents that take remote configurations.
+/// Connects agents that accept remote configuration.
 pub(super) async fn bring_up_configurable(target: &Target, count: usize) -> anyhow::Result<Vec<Agent>> {
     bring_up_as(target, Transport::WebSocket, count, Agent::configurable).await
 }
 
-/// Lets the agents do what they are offered until the task is ended. Counted is each offer whose answer was sent.
-pub(super) fn obey(agents: Vec<Agent>, target: &Target, counts: &Arc<Counts>) -> tokio::task::JoinSet<()> {
-    let mut living = tokio::task::JoinSet::new();
+/// Makes the agents apply their offers until the tasks are aborted. Counts each offer that was reported as applied.
+pub(super) fn apply_offers(
+    agents: Vec<Agent>,
+    target: &Target,
+    counts: &Arc<Counts>,
+) -> tokio::task::JoinSet<()> {
+    let mut tasks = tokio::task::JoinSet::new();
     for mut agent in agents {
         let (target, counts) = (target.clone(), counts.clone());
-        living.spawn(async move {
+        tasks.spawn(async move {
             loop {
-                match agent.obey(&target).await {
+                match agent.apply_next_offer(&target).await {
                     Ok(true) => drop(counts.count(Ok(()))),
                     Ok(false) => {}
                     Err(error) => return counts.failed(&error),
@@ -129,17 +133,21 @@ pub(super) fn obey(agents: Vec<Agent>, target: &Target, counts: &Arc<Counts>) ->
             }
         });
     }
-    living
+    tasks
 }
 
-async fn joined(target: &Target, transport: Transport, random: &mut fastrand::Rng) -> anyhow::Result<Agent> {
+async fn connect_and_report(
+    target: &Target,
+    transport: Transport,
+    random: &mut fastrand::Rng,
+) -> anyhow::Result<Agent> {
     let mut agent = Agent::connect(target, transport, random).await?;
     agent.report(target).await?;
     Ok(agent)
 }
 
-/// Each agent sends its next message as soon as the last one is answered, until `end`. Returns the agents that are
-/// still well.
+/// Each agent sends its next message as soon as the previous one is answered, until `end`. Returns the agents that had
+/// no error.
 pub(super) async fn closed_loop(
     agents: Vec<Agent>,
     target: &Target,
@@ -149,36 +157,42 @@ pub(super) async fn closed_loop(
 ) -> Vec<Agent> {
     let mut working = Vec::with_capacity(agents.len());
     for mut agent in agents {
-        let mut message = agent.repeated(target, kind);
+        let mut message = agent.template(target, kind);
         let counts = counts.clone();
         working.push(tokio::spawn(async move {
             while Instant::now() < end {
-                if !counts.count(patient(agent.say(&mut message)).await) {
+                if !counts.count(with_timeout(agent.send_and_wait(&mut message)).await) {
                     return None;
                 }
             }
             Some(agent)
         }));
     }
-    let mut well = Vec::new();
+    let mut healthy = Vec::new();
     for worker in working {
-        well.extend(worker.await.ok().flatten());
+        healthy.extend(worker.await.ok().flatten());
     }
-    well
+    healthy
 }
 
-/// So many new agents come, report in full, are answered and leave.
-pub(super) async fn come_and_go(target: &Target, count: usize, counts: &Arc<Counts>) -> anyhow::Result<()> {
+/// Enrols `count` new agents, each of which reports in full and disconnects.
+pub(super) async fn enrol_and_disconnect(
+    target: &Target,
+    count: usize,
+    counts: &Arc<Counts>,
+) -> anyhow::Result<()> {
     let seed = getrandom::u64()?;
     let mut workers = tokio::task::JoinSet::new();
-    for worker in 0..CONNECTING.min(count) {
+    for worker in 0..CONCURRENT_CONNECTS.min(count) {
         let (target, counts) = (target.clone(), counts.clone());
-        let share = count / CONNECTING + usize::from(worker < count % CONNECTING);
+        let share = count / CONCURRENT_CONNECTS + usize::from(worker < count % CONCURRENT_CONNECTS);
         let mut random = fastrand::Rng::with_seed(seed.wrapping_add(worker as u64));
         workers.spawn(async move {
             for _ in 0..share {
-                let join = async { joined(&target, Transport::WebSocket, &mut random).await?.leave().await };
-                patient(join).await?;
+                let join = async {
+                    connect_and_report(&target, Transport::WebSocket, &mut random).await?.close().await
+                };
+                with_timeout(join).await?;
                 counts.count(Ok(()));
             }
             anyhow::Ok(())
@@ -190,24 +204,25 @@ pub(super) async fn come_and_go(target: &Target, count: usize, counts: &Arc<Coun
     Ok(())
 }
 
-/// New agents come, report in full, are answered and leave, `side_by_side` at a time, until `end`.
+/// Repeatedly enrols new agents, `concurrency` at a time, until `end`. Each reports in full and disconnects.
 pub(super) async fn joins(
     target: &Target,
-    side_by_side: usize,
+    concurrency: usize,
     counts: &Arc<Counts>,
     end: Instant,
 ) -> anyhow::Result<()> {
     let seed = getrandom::u64()?;
-    let workers: Vec<_> = (0..side_by_side)
+    let workers: Vec<_> = (0..concurrency)
         .map(|worker| {
             let (target, counts) = (target.clone(), counts.clone());
             let mut random = fastrand::Rng::with_seed(seed.wrapping_add(worker as u64));
             tokio::spawn(async move {
                 while Instant::now() < end {
-                    let join =
-                        async { joined(&target, Transport::WebSocket, &mut random).await?.leave().await };
-                    if !counts.count(patient(join).await) {
-                        // A server in trouble is not hammered.
+                    let join = async {
+                        connect_and_report(&target, Transport::WebSocket, &mut random).await?.close().await
+                    };
+                    if !counts.count(with_timeout(join).await) {
+                        // Back off from a struggling server.
                         tokio::time::sleep(Duration::from_millis(100)).await;
                     }
                 }
@@ -229,17 +244,17 @@ pub(super) async fn fleet(
     end: Instant,
 ) {
     let (start, total) = (Instant::now(), agents.len().max(1) as u32);
-    let mut living = Vec::with_capacity(agents.len());
+    let mut tasks = Vec::with_capacity(agents.len());
     for (index, mut agent) in agents.into_iter().enumerate() {
-        let mut message = agent.repeated(target, Kind::Heartbeat);
+        let mut message = agent.template(target, Kind::Heartbeat);
         let counts = counts.clone();
         let mut next = start + interval * index as u32 / total;
-        living.push(tokio::spawn(async move {
+        tasks.push(tokio::spawn(async move {
             while next < end {
                 if let Some(error) = idle_until(&mut agent, next).await {
                     return counts.failed(&error);
                 }
-                if !counts.count(patient(agent.say(&mut message)).await) {
+                if !counts.count(with_timeout(agent.send_and_wait(&mut message)).await) {
                     return;
                 }
                 next += interval;
@@ -249,14 +264,14 @@ pub(super) async fn fleet(
             }
         }));
     }
-    for agent in living {
+    for agent in tasks {
         let _ = agent.await;
     }
 }
 
-/// Keeps the agents connected and quiet until `end`.
+/// Keeps the agents connected and idle until `end`.
 pub(super) async fn idle(agents: Vec<Agent>, counts: &Arc<Counts>, end: Instant) {
-    let living: Vec<_> = agents
+    let tasks: Vec<_> = agents
         .into_iter()
         .map(|mut agent| {
             let counts = counts.clone();
@@ -267,15 +282,15 @@ pub(super) async fn idle(agents: Vec<Agent>, counts: &Arc<Counts>, end: Instant)
             })
         })
         .collect();
-    for agent in living {
+    for agent in tasks {
         let _ = agent.await;
     }
 }
 
-async fn idle_until(agent: &mut Agent, moment: Instant) -> Option<anyhow::Error> {
+async fn idle_until(agent: &mut Agent, deadline: Instant) -> Option<anyhow::Error> {
     let mut idling = pin!(agent.idle());
     tokio::select! {
-        () = sleep_until(moment) => None,
+        () = sleep_until(deadline) => None,
         error = &mut idling => Some(error),
     }
 }

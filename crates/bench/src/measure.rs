@@ -1,5 +1,5 @@
-//! Puts a load on a server and measures what the server pays: processor time and resident memory from the system.
-//! A window of measurement ends only when the server has come to rest, so that work put off (storage) is counted.
+//! Runs a workload and measures the server's CPU time and resident memory, as reported by the kernel. A measurement
+//! window closes only once the server is idle, so that deferred work such as storage is counted.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{
     agent::Transport,
-    api::{Answers, Api, Latency},
+    api::{Api, Latency, NamedLatencies},
     inventory,
     load::{self, Counts},
     message::Kind,
@@ -47,7 +47,7 @@ pub(super) enum Mode {
 }
 
 impl Mode {
-    /// How many agents make a sensible load of this kind.
+    /// Default number of agents for this workload.
     pub(super) fn agents(self) -> usize {
         match self {
             Self::Idle => 5_000,
@@ -59,7 +59,7 @@ impl Mode {
         }
     }
 
-    /// How long a window must be to say something, in seconds.
+    /// Default measurement window, in seconds.
     pub(super) fn seconds(self) -> f64 {
         match self {
             Self::Mix => 300.0,
@@ -69,82 +69,81 @@ impl Mode {
     }
 }
 
-/// One run.
+/// Parameters of one run.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) mode: Mode,
     pub(super) target: Target,
     pub(super) agents: usize,
     pub(super) seconds: f64,
-    /// Between two heartbeats of an agent of the fleet.
+    /// Heartbeat interval of each agent in a fleet.
     pub(super) interval: Duration,
-    /// The server, if it runs here and is to be measured.
+    /// The server's process, if it is local and should be measured.
     pub(super) server: Option<Process>,
-    /// Where to measure how quickly operators are answered meanwhile.
+    /// The API whose latency is measured under load.
     pub(super) api: Option<Api>,
-    /// Where the yardstick is told to push.
+    /// The baseline server's endpoint for triggering a push.
     pub(super) control: Option<Target>,
 }
 
-/// What a run found. Times are in seconds.
+/// Results of a run. Times are in seconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Figures {
+pub(super) struct RunMetrics {
     pub(super) agents: usize,
-    /// Messages or joins answered as they should be, in the window.
+    /// Successful messages or joins in the window.
     pub(super) done: u64,
     pub(super) errors: u64,
     pub(super) first_error: Option<String>,
-    /// Length of the window in which load was offered.
+    /// Duration of the load window.
     pub(super) window: f64,
-    /// The server's processor time from the window's start until it had come to rest.
+    /// The server's CPU time from the start of the window until it was idle.
     pub(super) server_cpu: Option<f64>,
-    /// The part of it that was used before the load ended.
+    /// The part of `server_cpu` used before the load ended.
     pub(super) server_cpu_in_window: Option<f64>,
-    /// The kernel's part of it, 0 to 1.
+    /// The kernel's share of `server_cpu`, from 0 to 1.
     pub(super) server_kernel_share: Option<f64>,
-    /// The load generator's own processor time in the window.
+    /// The load generator's own CPU time in the window.
     pub(super) client_cpu: f64,
     /// Resident bytes before the first agent and with all of them idle.
     pub(super) resident: Option<(u64, u64)>,
     pub(super) api: Option<Latency>,
-    /// How quickly each kind of question was answered.
+    /// Latency of each API query.
     #[serde(default)]
-    pub(super) answers: Answers,
+    pub(super) answers: NamedLatencies,
 }
 
-impl Figures {
-    /// Messages or joins per second of the server's processor time.
+impl RunMetrics {
+    /// Messages or joins per second of server CPU time.
     pub(super) fn per_cpu_second(&self) -> Option<f64> {
         self.server_cpu.filter(|cpu| *cpu > 0.0).map(|cpu| self.done as f64 / cpu)
     }
 
-    /// Microseconds of the server's processor time per message or join.
+    /// Microseconds of server CPU time per message or join.
     pub(super) fn micros_each(&self) -> Option<f64> {
         self.per_cpu_second().map(|rate| 1e6 / rate)
     }
 
-    /// Resident bytes that one idle agent costs.
+    /// Resident bytes per idle agent.
     pub(super) fn bytes_per_agent(&self) -> Option<f64> {
-        self.resident.map(|(before, with)| (with as f64 - before as f64) / self.agents as f64)
+        self.resident.map(|(before, loaded)| (loaded as f64 - before as f64) / self.agents as f64)
     }
 }
 
-/// How long a server must be at rest before a window opens or closes; longer than a write-behind store waits.
-const CALM: Duration = Duration::from_millis(1_200);
-const CALM_LIMIT: Duration = Duration::from_secs(8);
-/// How long the API is asked, after the window, under the same load.
+/// How long a server must be idle before a window opens or closes. Longer than the write-behind interval.
+const IDLE_PERIOD: Duration = Duration::from_millis(1_200);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long API latency is measured after the window, under the same load.
 const API_WINDOW: Duration = Duration::from_secs(4);
 
-/// Runs the plan.
-pub(super) async fn run(plan: Plan) -> anyhow::Result<Figures> {
+pub(super) async fn run(plan: Plan) -> anyhow::Result<RunMetrics> {
     if plan.mode != Mode::Inventory {
         reserve_descriptors(plan.agents)?;
     }
     plan.warm_up().await?;
-    plan.rest().await?;
+    plan.wait_until_idle().await?;
     let before = plan.resident()?;
     let counts = Arc::new(Counts::default());
-    let mut figures = match plan.mode {
+    let mut metrics = match plan.mode {
         Mode::Idle => plan.idle(&counts).await?,
         Mode::Fleet => plan.fleet(&counts).await?,
         Mode::Mix => plan.mix(&counts).await?,
@@ -157,29 +156,30 @@ pub(super) async fn run(plan: Plan) -> anyhow::Result<Figures> {
         Mode::Http => plan.closed_loop(&counts, Transport::Http { gzip: false }, Kind::Status).await?,
         Mode::HttpGzip => plan.closed_loop(&counts, Transport::Http { gzip: true }, Kind::Status).await?,
     };
-    figures.agents = plan.agents;
-    figures.resident = figures.resident.and_then(|(_, with)| Some((before?, with)));
-    (figures.errors, figures.first_error) = counts.errors();
-    Ok(figures)
+    metrics.agents = plan.agents;
+    metrics.resident = metrics.resident.and_then(|(_, loaded)| Some((before?, loaded)));
+    (metrics.errors, metrics.first_error) = counts.errors();
+    Ok(metrics)
 }
 
 impl Plan {
-    /// A few agents come and go before memory is looked at. What a server took to start (Muster hashes a password in
-    /// 19 MiB) is given back by then, and what it takes once for all is there: neither is the price of an agent.
+    /// Connects and disconnects a few agents before memory is measured. By then the server has released its startup
+    /// memory (Muster hashes a password in 19 MiB) and made its one-time allocations, so neither counts as per-agent
+    /// cost.
     async fn warm_up(&self) -> anyhow::Result<()> {
         const AGENTS: usize = 128;
         if matches!(self.mode, Mode::Idle | Mode::Fleet | Mode::Ramp) {
-            self.rest().await?;
+            self.wait_until_idle().await?;
             for agent in load::bring_up(&self.target, Transport::WebSocket, AGENTS).await? {
-                agent.leave().await?;
+                agent.close().await?;
             }
         }
         Ok(())
     }
 
-    async fn rest(&self) -> anyhow::Result<()> {
+    async fn wait_until_idle(&self) -> anyhow::Result<()> {
         match &self.server {
-            Some(server) => server.quiet(CALM, CALM_LIMIT).await,
+            Some(server) => server.wait_until_idle(IDLE_PERIOD, IDLE_TIMEOUT).await,
             None => Ok(()),
         }
     }
@@ -188,18 +188,18 @@ impl Plan {
         self.server.as_ref().map(Process::resident).transpose()
     }
 
-    fn ends(&self, start: Instant) -> Instant {
+    fn window_end(&self, start: Instant) -> Instant {
         start + Duration::from_secs_f64(self.seconds)
     }
 
-    async fn idle(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+    async fn idle(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         let agents = load::bring_up(&self.target, Transport::WebSocket, self.agents).await?;
-        self.rest().await?;
-        let with = self.resident()?;
+        self.wait_until_idle().await?;
+        let loaded = self.resident()?;
         let window = Window::open(self)?;
-        let end = self.ends(window.start);
+        let end = self.window_end(window.start);
         load::idle(agents, counts, end).await;
-        Ok(Figures { resident: with.map(|with| (0, with)), ..window.close(self, counts).await? })
+        Ok(RunMetrics { resident: loaded.map(|loaded| (0, loaded)), ..window.close(self, counts).await? })
     }
 
     async fn closed_loop(
@@ -207,74 +207,79 @@ impl Plan {
         counts: &Arc<Counts>,
         transport: Transport,
         kind: Kind,
-    ) -> anyhow::Result<Figures> {
+    ) -> anyhow::Result<RunMetrics> {
         let agents = load::bring_up(&self.target, transport, self.agents).await?;
-        self.rest().await?;
+        self.wait_until_idle().await?;
         let window = Window::open(self)?;
-        let agents = load::closed_loop(agents, &self.target, kind, counts, self.ends(window.start)).await;
-        let figures = window.close(self, counts).await?;
-        let Some(api) = self.api.clone() else { return Ok(figures) };
-        let asking = api.ask(API_WINDOW);
+        let agents =
+            load::closed_loop(agents, &self.target, kind, counts, self.window_end(window.start)).await;
+        let metrics = window.close(self, counts).await?;
+        let Some(api) = self.api.clone() else { return Ok(metrics) };
+        let probe = api.probe_latency(API_WINDOW);
         load::closed_loop(agents, &self.target, kind, counts, Instant::now() + API_WINDOW).await;
-        Ok(Figures { api: Some(asking.join()?), ..figures })
+        Ok(RunMetrics { api: Some(probe.join()?), ..metrics })
     }
 
-    async fn joins(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+    async fn joins(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         let window = Window::open(self)?;
-        load::joins(&self.target, self.agents, counts, self.ends(window.start)).await?;
+        load::joins(&self.target, self.agents, counts, self.window_end(window.start)).await?;
         window.close(self, counts).await
     }
 
-    async fn ramp(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+    async fn ramp(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         let window = Window::open(self)?;
         let agents = load::bring_up(&self.target, Transport::WebSocket, self.agents).await?;
-        let figures = window.close(self, counts).await?;
-        Ok(Figures { done: agents.len() as u64, resident: self.resident()?.map(|with| (0, with)), ..figures })
+        let metrics = window.close(self, counts).await?;
+        Ok(RunMetrics {
+            done: agents.len() as u64,
+            resident: self.resident()?.map(|loaded| (0, loaded)),
+            ..metrics
+        })
     }
 
-    /// Pushes to all, as often as goes into the window. A push is over when every agent has answered and the server
-    /// has stored it.
-    async fn push(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+    /// Pushes to all agents repeatedly until the window ends. A push is complete when every agent has responded and the
+    /// server has stored the status.
+    async fn push(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         let agents = load::bring_up_configurable(&self.target, self.agents).await?;
         let mut pusher = Pusher::new(self.api.clone(), self.control.clone())?;
-        let living = load::obey(agents, &self.target, counts);
+        let tasks = load::apply_offers(agents, &self.target, counts);
         pusher.push(self.agents, counts).await?;
-        self.rest().await?;
+        self.wait_until_idle().await?;
         let before = counts.done();
         let window = Window::open(self)?;
-        let end = self.ends(window.start);
+        let end = self.window_end(window.start);
         while Instant::now() < end {
             pusher.push(self.agents, counts).await?;
         }
-        let mut figures = window.close(self, counts).await?;
-        figures.done -= before;
-        drop(living);
-        Ok(figures)
+        let mut metrics = window.close(self, counts).await?;
+        metrics.done -= before;
+        drop(tasks);
+        Ok(metrics)
     }
 
-    async fn mix(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+    async fn mix(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         let agents = load::bring_up_configurable(&self.target, self.agents).await?;
-        self.rest().await?;
+        self.wait_until_idle().await?;
         let window = Window::open(self)?;
         let _connected = crate::mix::run(self, agents, counts).await?;
         window.close(self, counts).await
     }
 
-    async fn inventory(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+    async fn inventory(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         let api = self.api.clone().context("--api-url is required")?;
         let window = Window::open(self)?;
-        let answers = inventory::run(&self.target, api, self.agents, counts).await?;
-        Ok(Figures { answers, ..window.close(self, counts).await? })
+        let latencies = inventory::run(&self.target, api, self.agents, counts).await?;
+        Ok(RunMetrics { answers: latencies, ..window.close(self, counts).await? })
     }
 
-    async fn fleet(&self, counts: &Arc<Counts>) -> anyhow::Result<Figures> {
+    async fn fleet(&self, counts: &Arc<Counts>) -> anyhow::Result<RunMetrics> {
         /// Heartbeats run for this long before they are counted.
         const WARM_UP: Duration = Duration::from_secs(1);
         let agents = load::bring_up(&self.target, Transport::WebSocket, self.agents).await?;
-        self.rest().await?;
-        let with = self.resident()?;
+        self.wait_until_idle().await?;
+        let loaded = self.resident()?;
         let start = Instant::now() + WARM_UP;
-        let end = self.ends(start);
+        let end = self.window_end(start);
         let last = if self.api.is_some() { end + API_WINDOW } else { end + Duration::from_millis(100) };
         let (target, counting, interval) = (self.target.clone(), counts.clone(), self.interval);
         let fleet =
@@ -283,21 +288,21 @@ impl Plan {
         let window = Window::open(self)?;
         let done = counts.done();
         sleep_until(end).await;
-        // No rest here: the fleet goes on, and what is put off is a constant stream.
-        let mut figures = window.close_now(self, counts)?;
-        figures.done -= done;
+        // Do not wait for idle: the fleet keeps running, and deferred work is a steady stream.
+        let mut metrics = window.close_now(self, counts)?;
+        metrics.done -= done;
         if let Some(api) = self.api.clone() {
-            let asking = api.ask(API_WINDOW);
+            let probe = api.probe_latency(API_WINDOW);
             fleet.await?;
-            figures.api = Some(asking.join()?);
+            metrics.api = Some(probe.join()?);
         } else {
             fleet.await?;
         }
-        Ok(Figures { resident: with.map(|with| (0, with)), ..figures })
+        Ok(RunMetrics { resident: loaded.map(|loaded| (0, loaded)), ..metrics })
     }
 }
 
-/// A window of measurement.
+/// A measurement window.
 struct Window {
     start: Instant,
     client: Duration,
@@ -313,31 +318,31 @@ impl Window {
         Ok(Self { start: Instant::now(), client: own_cpu(), server })
     }
 
-    /// Closes it for the client now and for the server when it has come to rest.
-    async fn close(self, plan: &Plan, counts: &Counts) -> anyhow::Result<Figures> {
-        let figures = self.close_now(plan, counts)?;
-        plan.rest().await?;
+    /// Closes the window: immediately for the client, and once idle for the server.
+    async fn close(self, plan: &Plan, counts: &Counts) -> anyhow::Result<RunMetrics> {
+        let metrics = self.close_now(plan, counts)?;
+        plan.wait_until_idle().await?;
         let later = self.close_now(plan, counts)?;
-        Ok(Figures {
+        Ok(RunMetrics {
             server_cpu: later.server_cpu,
             server_kernel_share: later.server_kernel_share,
-            ..figures
+            ..metrics
         })
     }
 
-    fn close_now(&self, plan: &Plan, counts: &Counts) -> anyhow::Result<Figures> {
-        let mut figures = Figures {
+    fn close_now(&self, plan: &Plan, counts: &Counts) -> anyhow::Result<RunMetrics> {
+        let mut metrics = RunMetrics {
             done: counts.done(),
             window: self.start.elapsed().as_secs_f64(),
             client_cpu: own_cpu().saturating_sub(self.client).as_secs_f64(),
-            ..Figures::default()
+            ..RunMetrics::default()
         };
         if let (Some(server), Some((cpu, ticks))) = (&plan.server, self.server) {
             let used = server.cpu()?.saturating_sub(cpu).as_secs_f64();
-            figures.server_cpu = Some(used);
-            figures.server_cpu_in_window = Some(used);
-            figures.server_kernel_share = Some(server.ticks()?.kernel_share_since(ticks));
+            metrics.server_cpu = Some(used);
+            metrics.server_cpu_in_window = Some(used);
+            metrics.server_kernel_share = Some(server.ticks()?.kernel_share_since(ticks));
         }
-        Ok(figures)
+        Ok(metrics)
     }
 }

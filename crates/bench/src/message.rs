@@ -1,6 +1,6 @@
-//! What a simulated agent says: a realistic first report of 2,800 bytes, a changed status of 456 bytes and a heartbeat.
-//! Everything is encoded once per agent; later messages only patch a few bytes in place, so that the load generator
-//! takes as little as possible of the machine that it shares with the server. Framing is not done here.
+//! Messages of a simulated agent: a realistic 2,800-byte first report, a 456-byte status update and a heartbeat. Each
+//! is encoded once per agent and then patched in place, to minimise the load generator's share of the machine that also
+//! runs the server. Framing is done elsewhere.
 
 use opamp_proto::wire::{
     AgentCapabilities, AgentConfigFile, AgentConfigMap, AgentDescription, AgentDisconnect, AgentToServer,
@@ -17,19 +17,19 @@ pub(super) const STATUS_BYTES: usize = 456;
 /// Sequence numbers start here: every number up to 2,097,151 then takes three bytes, so that a message can be patched.
 const FIRST_SEQUENCE: u64 = 16_384;
 const LAST_SEQUENCE: u64 = 2_097_151;
-/// Where the sequence number's bytes are: after the instance_uid (tag, length, 16 bytes) and its own tag.
-const SEQUENCE_AT: usize = 19;
-/// Stands in the encoded status where the eight changing digits go.
+/// Offset of the sequence number: after the `instance_uid` (tag, length, 16 bytes) and its own tag.
+const SEQUENCE_OFFSET: usize = 19;
+/// Placeholder for the eight changing digits in the encoded status.
 const COUNTER: &str = "00000000";
-/// Stands in the encoded status where the time of the status goes.
+/// Placeholder for the status time in the encoded status.
 const STATUS_TIME: u64 = 0x1765_4321_0f1e_2d3c;
 
-/// What the closed loops send again and again.
+/// The message that a closed loop repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A status that differs from the one before.
+    /// A status that differs from the previous one.
     Status,
-    /// Nothing but the uid, the sequence number and the capabilities.
+    /// Only the `instance_uid`, sequence number and capabilities.
     Heartbeat,
 }
 
@@ -50,18 +50,18 @@ impl Profile {
     }
 }
 
-/// One agent's identity and its place in its sequence of messages.
+/// Encodes one agent's messages and tracks its sequence number.
 #[derive(Debug, Clone)]
-pub(super) struct Voice {
-    /// The instance_uid, in the form of a UUID of version 7.
+pub(super) struct MessageEncoder {
+    /// The `instance_uid`, a UUIDv7.
     pub(super) uid: [u8; 16],
     sequence: u64,
-    /// Whether it takes remote configurations.
+    /// Whether the agent accepts remote configuration.
     configurable: bool,
 }
 
-impl Voice {
-    /// A new agent that no server has heard of.
+impl MessageEncoder {
+    /// Creates an agent with a new identity.
     pub(super) fn new(random: &mut fastrand::Rng) -> Self {
         let mut uid = [0; 16];
         random.fill(&mut uid);
@@ -72,12 +72,12 @@ impl Voice {
         Self { uid, sequence: FIRST_SEQUENCE, configurable: false }
     }
 
-    /// The same agent, which takes remote configurations.
+    /// Makes the agent accept remote configuration.
     pub(super) fn configurable(self) -> Self {
         Self { configurable: true, ..self }
     }
 
-    /// What an agent says that runs with the configuration of this hash.
+    /// A report that the configuration with `hash` is applied.
     pub(super) fn applied(&mut self, hash: &[u8], healthy: Option<bool>) -> Vec<u8> {
         let status = RemoteConfigStatus {
             last_remote_config_hash: hash.to_vec().into(),
@@ -90,8 +90,8 @@ impl Voice {
         message.encode_to_vec()
     }
 
-    /// Its last message.
-    pub(super) fn goodbye(&self) -> Vec<u8> {
+    /// The `agent_disconnect` message.
+    pub(super) fn disconnect(&self) -> Vec<u8> {
         AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..self.envelope() }.encode_to_vec()
     }
 
@@ -104,7 +104,7 @@ impl Voice {
             effective_config: Some(effective_config(&name, 1_900)),
             ..self.envelope()
         };
-        // One padding is enough: all lengths around the text keep their number of bytes.
+        // One padding pass is enough, because the enclosing length prefixes keep their size.
         let missing = REPORT_BYTES.saturating_sub(message.encoded_len());
         message.effective_config = Some(effective_config(&name, 1_900 + missing));
         self.sequence += 1;
@@ -112,7 +112,7 @@ impl Voice {
     }
 
     /// A report of this profile without an effective configuration, and the disconnect that follows it.
-    pub(super) fn visit(&mut self, profile: Profile) -> [Vec<u8>; 2] {
+    pub(super) fn report_and_disconnect(&mut self, profile: Profile) -> [Vec<u8>; 2] {
         let mut description = description(&hex::encode(&self.uid[10..]), &self.uid);
         let own = [
             text("team", format!("team-{}", profile.team)),
@@ -127,13 +127,13 @@ impl Voice {
             AgentToServer { agent_description: Some(description), health: Some(health()), ..self.envelope() };
         report.capabilities &= !(AgentCapabilities::ReportsEffectiveConfig as u64);
         self.sequence += 1;
-        let mut goodbye = AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..self.envelope() };
-        goodbye.capabilities = report.capabilities;
-        [report.encode_to_vec(), goodbye.encode_to_vec()]
+        let mut disconnect = AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..self.envelope() };
+        disconnect.capabilities = report.capabilities;
+        [report.encode_to_vec(), disconnect.encode_to_vec()]
     }
 
-    /// A message to be sent many times, behind `head` (a frame's or a request's first bytes).
-    pub(super) fn repeated(&self, kind: Kind, head: &dyn Fn(usize) -> Vec<u8>) -> Repeated {
+    /// A message template for repeated sending, prefixed with `head` (a frame or request header).
+    pub(super) fn template(&self, kind: Kind, head: &dyn Fn(usize) -> Vec<u8>) -> MessageTemplate {
         let message = match kind {
             Kind::Heartbeat => self.envelope(),
             Kind::Status => AgentToServer { health: Some(health()), ..self.envelope() },
@@ -147,19 +147,20 @@ impl Voice {
         };
         let counter = find(COUNTER.as_bytes());
         let time = find(&STATUS_TIME.to_le_bytes());
-        Repeated { sequence_at: start + SEQUENCE_AT, counter, time, bytes }
+        MessageTemplate { sequence_at: start + SEQUENCE_OFFSET, counter, time, bytes }
     }
 
     /// The next message of the sequence, ready to be sent.
-    pub(super) fn next<'a>(&mut self, repeated: &'a mut Repeated) -> &'a [u8] {
+    pub(super) fn next<'a>(&mut self, template: &'a mut MessageTemplate) -> &'a [u8] {
         let sequence = self.sequence;
         self.sequence = if sequence == LAST_SEQUENCE { FIRST_SEQUENCE } else { sequence + 1 };
-        repeated.patch(sequence);
-        &repeated.bytes
+        template.patch(sequence);
+        &template.bytes
     }
 
     fn envelope(&self) -> AgentToServer {
-        // Who applies nothing says so: a server would rightly offer again and again.
+        // Announce remote configuration only if the agent applies it; otherwise a server would keep repeating its
+        // offer.
         let configuring = match self.configurable {
             true => {
                 AgentCapabilities::AcceptsRemoteConfig as u64 | AgentCapabilities::ReportsRemoteConfig as u64
@@ -180,16 +181,16 @@ impl Voice {
     }
 }
 
-/// An encoded message whose changing bytes are known.
+/// An encoded message with the offsets of its changing bytes.
 #[derive(Debug)]
-pub(super) struct Repeated {
+pub(super) struct MessageTemplate {
     bytes: Vec<u8>,
     sequence_at: usize,
     counter: Option<usize>,
     time: Option<usize>,
 }
 
-impl Repeated {
+impl MessageTemplate {
     fn patch(&mut self, sequence: u64) {
         let varint =
             [(sequence & 0x7f) as u8 | 0x80, (sequence >> 7 & 0x7f) as u8 | 0x80, (sequence >> 14) as u8];
@@ -234,7 +235,7 @@ fn description(name: &str, uid: &[u8; 16]) -> AgentDescription {
     }
 }
 
-/// Six components below the agent; the text is as long as makes a status message [`STATUS_BYTES`] long.
+/// Health with six components. The status text is padded so that a status message is `STATUS_BYTES` long.
 fn health() -> ComponentHealth {
     const NAMES: [&str; 6] = [
         "receiver:otlp",
@@ -264,7 +265,7 @@ fn health() -> ComponentHealth {
     }
 }
 
-/// A configuration of this agent alone: its name is in it, so that no server can store it once for all.
+/// A configuration that contains the agent's name, so that no server can deduplicate it.
 fn effective_config(name: &str, length: usize) -> EffectiveConfig {
     const STANZA: &str = "  otlp/backend:\n    endpoint: ingest.internal:4317\n    compression: gzip\n    tls:\n      insecure: false\n";
     let mut body = format!("# host-{name}\nexporters:\n");
@@ -287,13 +288,13 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn voice() -> Voice {
-        Voice::new(&mut fastrand::Rng::with_seed(7))
+    fn encoder() -> MessageEncoder {
+        MessageEncoder::new(&mut fastrand::Rng::with_seed(7))
     }
 
     #[test]
     fn the_report_has_the_promised_size_and_content() {
-        let bytes = voice().report();
+        let bytes = encoder().report();
         assert_eq!(bytes.len(), REPORT_BYTES);
         let message = AgentToServer::decode(&bytes[..]).unwrap();
         let description = message.agent_description.unwrap();
@@ -307,27 +308,27 @@ mod tests {
     }
 
     #[test]
-    fn each_status_differs_and_follows_the_one_before() {
-        let mut voice = voice();
-        voice.report();
-        let mut repeated = voice.repeated(Kind::Status, &|_| b"head".to_vec());
-        let mut seen = Vec::new();
+    fn each_status_differs_and_increments_the_sequence() {
+        let mut encoder = encoder();
+        encoder.report();
+        let mut template = encoder.template(Kind::Status, &|_| b"head".to_vec());
+        let mut statuses = Vec::new();
         for _ in 0..3 {
-            let bytes = voice.next(&mut repeated)[4..].to_vec();
+            let bytes = encoder.next(&mut template)[4..].to_vec();
             assert_eq!(bytes.len(), STATUS_BYTES);
             let message = AgentToServer::decode(&bytes[..]).unwrap();
             let health = message.health.unwrap();
-            seen.push((message.sequence_num, health.status, health.status_time_unix_nano));
+            statuses.push((message.sequence_num, health.status, health.status_time_unix_nano));
         }
-        assert_eq!(seen.iter().map(|s| s.0).collect::<Vec<_>>(), [16_385, 16_386, 16_387]);
-        assert!(seen[0].1 != seen[1].1 && seen[0].2 != seen[1].2);
+        assert_eq!(statuses.iter().map(|s| s.0).collect::<Vec<_>>(), [16_385, 16_386, 16_387]);
+        assert!(statuses[0].1 != statuses[1].1 && statuses[0].2 != statuses[1].2);
     }
 
     #[test]
-    fn a_heartbeat_says_nothing_but_who_is_alive() {
-        let mut voice = voice();
-        let mut repeated = voice.repeated(Kind::Heartbeat, &|_| Vec::new());
-        let message = AgentToServer::decode(voice.next(&mut repeated)).unwrap();
-        assert_eq!(message, AgentToServer { sequence_num: FIRST_SEQUENCE, ..voice.envelope() });
+    fn heartbeat_contains_only_the_envelope() {
+        let mut encoder = encoder();
+        let mut template = encoder.template(Kind::Heartbeat, &|_| Vec::new());
+        let message = AgentToServer::decode(encoder.next(&mut template)).unwrap();
+        assert_eq!(message, AgentToServer { sequence_num: FIRST_SEQUENCE, ..encoder.envelope() });
     }
 }

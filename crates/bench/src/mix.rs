@@ -7,9 +7,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::agent::{Agent, Transport};
-use super::load::{Counts, patient};
+use super::load::{Counts, with_timeout};
 use super::measure::Plan;
-use super::message::{Kind, Voice};
+use super::message::{Kind, MessageEncoder};
 use super::push::Pusher;
 use super::target::Target;
 
@@ -19,18 +19,14 @@ const PER_MINUTE: f64 = 0.01;
 /// Runs the mix, with the rollout halfway through. It fails unless every agent ends with the configuration.
 pub(super) async fn run(plan: &Plan, agents: Vec<Agent>, counts: &Arc<Counts>) -> anyhow::Result<Vec<Agent>> {
     let (start, length) = (Instant::now(), Duration::from_secs_f64(plan.seconds));
-    let mut living = JoinSet::new();
+    let mut tasks = JoinSet::new();
     for (index, agent) in agents.into_iter().enumerate() {
         let member = Member { agent, target: plan.target.clone(), counts: counts.clone(), configured: false };
-        living.spawn(member.live(
-            fastrand::Rng::with_seed(index as u64),
-            plan.interval,
-            start..start + length,
-        ));
+        tasks.spawn(member.run(fastrand::Rng::with_seed(index as u64), plan.interval, start..start + length));
     }
     sleep_until(start + length / 2).await;
     Pusher::new(plan.api.clone(), plan.control.clone())?.start(1).await?;
-    living.join_all().await.into_iter().collect()
+    tasks.join_all().await.into_iter().collect()
 }
 
 struct Member {
@@ -41,7 +37,7 @@ struct Member {
 }
 
 impl Member {
-    async fn live(
+    async fn run(
         mut self,
         mut schedule: fastrand::Rng,
         interval: Duration,
@@ -60,7 +56,7 @@ impl Member {
                 ..1.0 => self.replace().await?,
                 draw => {
                     let kind = if draw < 2.0 { Kind::Status } else { Kind::Heartbeat };
-                    self.agent.post(&mut self.agent.repeated(&self.target, kind)).await?;
+                    self.agent.post(&mut self.agent.template(&self.target, kind)).await?;
                 }
             }
             self.receive().await?;
@@ -75,16 +71,16 @@ impl Member {
 
     async fn replace(&mut self) -> anyhow::Result<()> {
         let mut random = fastrand::Rng::with_seed(getrandom::u64()?);
-        let new = patient(Agent::connect(&self.target, Transport::WebSocket, &mut random)).await?;
+        let new = with_timeout(Agent::connect(&self.target, Transport::WebSocket, &mut random)).await?;
         let mut old = std::mem::replace(&mut self.agent, new.configurable());
-        old.send(&self.target, |voice| voice.goodbye()).await?;
-        patient(old.leave()).await?;
+        old.send(&self.target, |encoder| encoder.disconnect()).await?;
+        with_timeout(old.close()).await?;
         self.configured = false;
-        self.agent.send(&self.target, Voice::report).await
+        self.agent.send(&self.target, MessageEncoder::report).await
     }
 
     async fn receive(&mut self) -> anyhow::Result<()> {
-        let offer = patient(self.agent.offer()).await?;
+        let offer = with_timeout(self.agent.offer()).await?;
         self.apply(offer).await
     }
 

@@ -133,8 +133,8 @@ async fn muster(server: &Server, path: &Path, agents: u32) -> anyhow::Result<Sub
         };
         let request = http.post(&server.opamp).bearer_auth(server.token.as_deref().unwrap_or_default());
         let request = request.header("content-type", "application/x-protobuf").body(report.encode_to_vec());
-        let answer = wire::ServerToAgent::decode(request.send().await?.error_for_status()?.bytes().await?)?;
-        let file = answer.packages_available.and_then(|mut offer| offer.packages.remove("bench")?.file);
+        let response = wire::ServerToAgent::decode(request.send().await?.error_for_status()?.bytes().await?)?;
+        let file = response.packages_available.and_then(|mut offer| offer.packages.remove("bench")?.file);
         files.push(file.context("the package was not offered")?);
     }
     Ok(Subject { http, files, processes: vec![Process::new(server.pid())?] })
@@ -158,7 +158,7 @@ fn nginx(args: &PackagesArgs, folder: &Path) -> anyhow::Result<(Subject, Vec<Ser
     let start = |_| {
         let mut command = Command::new(&args.nginx);
         command.arg("-p").arg(folder).args(["-e", "stderr", "-c", "nginx.conf"]);
-        Server::logging(command, "getrlimit")
+        Server::start_until_logged(command, "getrlimit")
     };
     let workers =
         (0..std::thread::available_parallelism()?.get()).map(start).collect::<anyhow::Result<Vec<_>>>()?;

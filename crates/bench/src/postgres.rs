@@ -63,7 +63,7 @@ impl Postgres {
             &address.port().to_string(),
         ]);
         postgres.args(SETTINGS.iter().flat_map(|setting| ["-c", setting]));
-        let server = Server::logging(postgres, "ready to accept connections")?;
+        let server = Server::start_until_logged(postgres, "ready to accept connections")?;
         succeed(
             Command::new(muster).args(["admin", "generate-key"]).arg(server.folder().join("master.key")),
         )?;

@@ -1,5 +1,5 @@
-//! What the system knows of a process: processor time and resident memory; and children that end with the benchmark,
-//! however that ends. Linux only, like the figures themselves.
+//! Process metrics (CPU time and resident memory), and child processes that exit with the benchmark however it ends.
+//! Linux only.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -19,26 +19,27 @@ pub(super) struct HeldArgs {
     command: Vec<OsString>,
 }
 
-/// A command whose process the kernel ends when this one has ended, were it by a signal that nobody can handle. Its process
-/// is the program's own. To be started from a thread that lives as long as the benchmark: the kernel looks at that one.
-pub(super) fn held(command: &Command) -> anyhow::Result<Command> {
-    let mut held = Command::new(std::env::current_exe()?);
-    held.args(["bench", "held", &std::process::id().to_string(), "--"]);
-    held.arg(command.get_program()).args(command.get_args());
+/// Wraps a command so that the kernel kills it when this process exits, even by SIGKILL. The wrapper execs the program,
+/// so the PID is the program's own. Spawn it from a thread that lives as long as the benchmark, because the
+/// parent-death signal follows that thread.
+pub(super) fn kill_with_parent(command: &Command) -> anyhow::Result<Command> {
+    let mut wrapper = Command::new(std::env::current_exe()?);
+    wrapper.args(["bench", "held", &std::process::id().to_string(), "--"]);
+    wrapper.arg(command.get_program()).args(command.get_args());
     for (name, value) in command.get_envs() {
         match value {
-            Some(value) => held.env(name, value),
-            None => held.env_remove(name),
+            Some(value) => wrapper.env(name, value),
+            None => wrapper.env_remove(name),
         };
     }
-    Ok(held)
+    Ok(wrapper)
 }
 
-/// The other side of [`held`].
-pub(super) fn become_held(args: &HeldArgs) -> anyhow::Result<()> {
+/// The child side of `kill_with_parent`.
+pub(super) fn exec_with_pdeathsig(args: &HeldArgs) -> anyhow::Result<()> {
     #[cfg(target_os = "linux")]
     nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
-    // It may have ended before the kernel was told.
+    // The parent may have exited before the signal was set.
     anyhow::ensure!(nix::unistd::getppid() == Pid::from_raw(args.parent), "the benchmark has ended");
     let (program, arguments) = args.command.split_first().context("no program")?;
     Err(Command::new(program).args(arguments).exec())
@@ -64,28 +65,28 @@ impl Process {
         Ok(Self { pid, clock })
     }
 
-    /// User and system time of all its threads, also of those that have ended. The kernel's own clock of the process:
-    /// nanoseconds, where `/proc/PID/stat` counts in hundredths of a second.
+    /// User and system time of all threads, including exited ones. Uses the kernel's process clock, which has
+    /// nanosecond resolution; `/proc/PID/stat` has only 10 ms.
     pub(super) fn cpu(&self) -> anyhow::Result<Duration> {
         Ok(self.clock.now().with_context(|| format!("process {} has exited", self.pid))?.into())
     }
 
-    /// The part of [`Process::cpu`] spent in the kernel, in per cent, since the process began; to the tick.
+    /// User and system clock ticks since the process started.
     pub(super) fn ticks(&self) -> anyhow::Result<Ticks> {
         Ok(Ticks { user: self.field(11)?, system: self.field(12)? })
     }
 
-    /// User and system time of those children that have ended and were waited for; to the tick.
+    /// User and system time of reaped children, with clock tick resolution.
     pub(super) fn cpu_of_children(&self) -> anyhow::Result<Duration> {
         let ticks = self.field(13)? + self.field(14)?;
         let second = nix::unistd::sysconf(nix::unistd::SysconfVar::CLK_TCK)?.unwrap_or(100);
         Ok(Duration::from_secs_f64(ticks as f64 / second as f64))
     }
 
-    /// A number of `/proc/PID/stat`, counted from after the name.
+    /// A numeric field of `/proc/PID/stat`, indexed from after the process name.
     fn field(&self, at: usize) -> anyhow::Result<u64> {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid))?;
-        // The name in the second field may hold blanks and brackets; the fields after it are plain.
+        // The process name may contain spaces and parentheses; the later fields do not.
         let rest = stat.rsplit_once(')').map(|(_, rest)| rest).unwrap_or("");
         Ok(rest.split_whitespace().nth(at).and_then(|text| text.parse().ok()).unwrap_or(0))
     }
@@ -101,18 +102,18 @@ impl Process {
         Ok(kib * 1024)
     }
 
-    /// Waits until the process has nothing left to do: less than 1 % of a core for `calm` in a row.
-    /// Gives up waiting, without an error, after `limit`.
-    pub(super) async fn quiet(&self, calm: Duration, limit: Duration) -> anyhow::Result<()> {
+    /// Waits until the process has used less than 1% of a core for `idle_period`. Returns without an error after
+    /// `limit`.
+    pub(super) async fn wait_until_idle(&self, idle_period: Duration, limit: Duration) -> anyhow::Result<()> {
         const STEP: Duration = Duration::from_millis(100);
-        let mut calm_for = Duration::ZERO;
+        let mut idle_for = Duration::ZERO;
         let mut waited = Duration::ZERO;
         let mut last = self.cpu()?;
-        while calm_for < calm && waited < limit {
+        while idle_for < idle_period && waited < limit {
             tokio::time::sleep(STEP).await;
             waited += STEP;
             let now = self.cpu()?;
-            calm_for = if now.saturating_sub(last) < STEP / 100 { calm_for + STEP } else { Duration::ZERO };
+            idle_for = if now.saturating_sub(last) < STEP / 100 { idle_for + STEP } else { Duration::ZERO };
             last = now;
         }
         Ok(())
@@ -127,7 +128,7 @@ pub(super) struct Ticks {
 }
 
 impl Ticks {
-    /// The kernel's part of what was used since `earlier`, 0 to 1.
+    /// The kernel's share of the CPU time since `earlier`, from 0 to 1.
     pub(super) fn kernel_share_since(self, earlier: Self) -> f64 {
         let system = self.system.saturating_sub(earlier.system) as f64;
         let user = self.user.saturating_sub(earlier.user) as f64;
@@ -135,23 +136,23 @@ impl Ticks {
     }
 }
 
-/// Processor time of the load generator itself.
+/// CPU time of the load generator itself.
 pub(super) fn own_cpu() -> Duration {
     ClockId::CLOCK_PROCESS_CPUTIME_ID.now().map(Duration::from).unwrap_or_default()
 }
 
-/// Makes room for `connections` sockets, or says that this machine allows fewer.
+/// Raises the open file limit for `connections` sockets, or fails if the hard limit is too low.
 pub(super) fn reserve_descriptors(connections: usize) -> anyhow::Result<()> {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
-    /// Besides the connections: the runtime, the log, the measuring.
-    const OWN: u64 = 64;
+    /// Descriptors for the runtime, logs and measurements.
+    const RESERVED: u64 = 64;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    let wanted = connections as u64 + OWN;
+    let wanted = connections as u64 + RESERVED;
     anyhow::ensure!(
         wanted <= hard,
         "{connections} connections need {wanted} open files, but the limit is {hard} (ulimit -Hn); use at \
          most {} agents, or split them across several `muster bench` processes",
-        hard.saturating_sub(OWN)
+        hard.saturating_sub(RESERVED)
     );
     if soft < wanted {
         setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;

@@ -1,5 +1,5 @@
-//! Makes a server push a configuration to all of its agents: Muster through its API, as an operator would; the yardstick
-//! by a request to its control port, upon which it loops over its connections.
+//! Makes a server push a configuration to all its agents: Muster through its API, as an operator would, and the
+//! baseline server through a request to its control port, which makes it loop over its connections.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,22 +13,22 @@ use super::{
     target::Target,
 };
 
-/// The body of a configuration is about so long, as that of a small Collector.
-const BODY: usize = 2_000;
-const LIMIT: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(20);
-/// The server is not to be measured answering this question.
-const LOOK_STORED: Duration = Duration::from_millis(400);
+/// Approximate configuration size, typical of a small Collector.
+const BODY_BYTES: usize = 2_000;
+const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Poll the API rarely, so that these requests do not skew the measurement.
+const API_POLL_INTERVAL: Duration = Duration::from_millis(400);
 
-/// Whoever pushes.
+/// Triggers configuration pushes.
 pub(super) enum Pusher {
-    /// By revisions of one configuration that everybody is assigned.
+    /// Through revisions of one configuration that is assigned to all agents.
     Muster(Box<Operator>),
-    /// By `POST /push`.
-    Yardstick { control: Target },
+    /// Through `POST /push`.
+    Baseline { control: Target },
 }
 
-/// An operator with one configuration for everybody.
+/// An API client that manages one configuration for all agents.
 pub(super) struct Operator {
     connection: Option<Connection>,
     api: Api,
@@ -39,7 +39,7 @@ pub(super) struct Operator {
 impl Pusher {
     pub(super) fn new(api: Option<Api>, control: Option<Target>) -> anyhow::Result<Self> {
         match (api, control) {
-            (_, Some(control)) => Ok(Self::Yardstick { control }),
+            (_, Some(control)) => Ok(Self::Baseline { control }),
             (Some(api), None) => {
                 let operator = Operator { connection: None, api, assignment: None, revision: 0 };
                 Ok(Self::Muster(Box::new(operator)))
@@ -50,10 +50,10 @@ impl Pusher {
         }
     }
 
-    /// Starts to push the configuration with this number to all.
+    /// Starts pushing configuration `number` to all agents.
     pub(super) async fn start(&mut self, number: u64) -> anyhow::Result<()> {
         match self {
-            Self::Yardstick { control } => {
+            Self::Baseline { control } => {
                 let mut connection = Connection::open(control.clone()).await?;
                 connection.request("POST", "/push", &body(number)).await?;
             }
@@ -62,11 +62,11 @@ impl Pusher {
         Ok(())
     }
 
-    /// Pushes something new to all, and waits until every agent has answered and the server has stored it.
+    /// Pushes a new configuration, and waits until every agent has responded and the server has stored the status.
     pub(super) async fn push(&mut self, agents: usize, counts: &Arc<Counts>) -> anyhow::Result<()> {
         let goal = counts.done() + agents as u64;
         self.start(goal).await?;
-        let end = Instant::now() + LIMIT;
+        let end = Instant::now() + PUSH_TIMEOUT;
         while counts.done() < goal {
             let (errors, first) = counts.errors();
             ensure!(errors == 0, "an agent failed: {}", first.unwrap_or_default());
@@ -75,18 +75,20 @@ impl Pusher {
                 "{} of {agents} agents answered in time",
                 counts.done() + agents as u64 - goal
             );
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         let Self::Muster(operator) = self else { return Ok(()) };
         let Some(connection) = &mut operator.connection else { return Ok(()) };
-        sleep(LOOK_STORED).await;
+        sleep(API_POLL_INTERVAL).await;
         loop {
-            let seen = connection.call("GET", "/api/v1/overview", Value::Null).await?;
-            if seen["config"]["in_sync"] == agents && seen["rollouts"].as_array().is_some_and(Vec::is_empty) {
+            let overview = connection.call("GET", "/api/v1/overview", Value::Null).await?;
+            if overview["config"]["in_sync"] == agents
+                && overview["rollouts"].as_array().is_some_and(Vec::is_empty)
+            {
                 return Ok(());
             }
-            ensure!(Instant::now() < end, "not all statuses were stored: {}", seen["config"]);
-            sleep(LOOK_STORED).await;
+            ensure!(Instant::now() < end, "not all statuses were stored: {}", overview["config"]);
+            sleep(API_POLL_INTERVAL).await;
         }
     }
 }
@@ -100,33 +102,38 @@ impl Operator {
         let connection = self.connection.as_mut().context("no connection")?;
         let files = json!([{ "name": "collector.yaml", "body": body }]);
         match &self.assignment {
-            None => self.assignment = Some(first(connection, files).await?),
-            Some(id) => next(connection, id, files, self.revision).await?,
+            None => self.assignment = Some(create_assignment(connection, files).await?),
+            Some(id) => roll_out_revision(connection, id, files, self.revision).await?,
         }
         Ok(())
     }
 }
 
-async fn first(connection: &mut Connection, files: Value) -> anyhow::Result<String> {
+async fn create_assignment(connection: &mut Connection, files: Value) -> anyhow::Result<String> {
     connection.call("POST", "/api/v1/configs", json!({ "name": "bench", "files": files })).await?;
     let new = json!({ "config": "bench", "selector": "", "batch_percent": 100 });
-    let made = connection.call("POST", "/api/v1/assignments", new).await?;
-    made["id"].as_str().map(str::to_owned).context("an assignment without an id")
+    let created = connection.call("POST", "/api/v1/assignments", new).await?;
+    created["id"].as_str().map(str::to_owned).context("an assignment without an id")
 }
 
-async fn next(connection: &mut Connection, id: &str, files: Value, revision: u32) -> anyhow::Result<()> {
+async fn roll_out_revision(
+    connection: &mut Connection,
+    id: &str,
+    files: Value,
+    revision: u32,
+) -> anyhow::Result<()> {
     connection.call("POST", "/api/v1/configs/bench/revisions", json!({ "files": files })).await?;
     let to = json!({ "revision": revision, "batch_percent": 100 });
     connection.call("POST", &format!("/api/v1/assignments/{id}/revision"), to).await?;
     Ok(())
 }
 
-/// A configuration that no push before had.
+/// A configuration that is unique to this push.
 fn body(number: u64) -> String {
     const LINE: &str = "  otlp/backend:\n    endpoint: ingest.internal:4317\n    compression: gzip\n";
     let mut body = format!("# push {number}\nexporters:\n");
     let mut index = 0;
-    while body.len() < BODY {
+    while body.len() < BODY_BYTES {
         body.push_str(&LINE.replace("backend", &format!("backend{index}")));
         index += 1;
     }

@@ -1,5 +1,6 @@
-//! `muster bench rollout`: rolls out a revision that turns agents unhealthy some seconds after they applied it, with
-//! automatic rollback and otherwise the defaults. The agents themselves count who got it and who returned.
+//! `muster bench rollout`: rolls out a revision that makes agents unhealthy a few seconds after they apply it, with
+//! automatic rollback and otherwise default settings. The agents themselves count how many received it and how many
+//! were rolled back.
 
 mod churn;
 
@@ -21,8 +22,8 @@ use super::target::Target;
 
 /// How long after APPLIED the bad revision turns an agent unhealthy.
 const FAILS_AFTER: Duration = Duration::from_secs(5);
-const LIMIT: Duration = Duration::from_secs(900);
-const LOOK: Duration = Duration::from_secs(1);
+const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(900);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RolloutArgs {
@@ -37,7 +38,7 @@ pub(super) struct RolloutArgs {
     json: bool,
 }
 
-/// What the agents went through.
+/// Counters shared by all agents.
 #[derive(Debug, Default)]
 struct Tally {
     /// The hash of the first revision.
@@ -47,7 +48,7 @@ struct Tally {
     /// Offers of any other revision.
     harmed: AtomicUsize,
     first_failure: OnceLock<Instant>,
-    all_back: OnceLock<Instant>,
+    all_reverted: OnceLock<Instant>,
 }
 
 pub(super) fn run(args: &RolloutArgs) -> anyhow::Result<()> {
@@ -70,9 +71,9 @@ pub(super) fn run(args: &RolloutArgs) -> anyhow::Result<()> {
 async fn measure(agents: usize) -> anyhow::Result<(usize, Duration)> {
     let server = Server::muster(&std::env::current_exe()?, false)?;
     let target = Target::new(&server.opamp, server.token.as_deref(), None, false)?;
-    let (tally, mut living) = (Arc::new(Tally::default()), JoinSet::new());
+    let (tally, mut tasks) = (Arc::new(Tally::default()), JoinSet::new());
     for agent in load::bring_up_configurable(&target, agents).await? {
-        living.spawn(live(agent, target.clone(), tally.clone(), agents));
+        tasks.spawn(run_agent(agent, target.clone(), tally.clone(), agents));
     }
     let (console, password) = server.api.as_ref().context("the server has no API")?;
     let mut api = Connection::open(Api::log_in(console, password, None).await?.target().clone()).await?;
@@ -80,36 +81,35 @@ async fn measure(agents: usize) -> anyhow::Result<(usize, Duration)> {
     api.call("POST", "/api/v1/configs", json!({ "name": "bench", "files": files("good: 1\n") })).await?;
     let new = json!({ "config": "bench", "selector": "", "batch_percent": 100 });
     api.call("POST", "/api/v1/assignments", new).await?;
-    until(&mut api, &mut living, |one| one["state"] == "done" && one["progress"]["applied"] == agents)
-        .await?;
+    until(&mut api, &mut tasks, |one| one["state"] == "done" && one["progress"]["applied"] == agents).await?;
 
     api.call("POST", "/api/v1/configs/bench/revisions", json!({ "files": files("bad: 2\n") })).await?;
     let to = json!({ "revision": 2, "batch_percent": 10, "strategy": { "on_failure": "rollback" } });
     api.call("POST", "/api/v1/assignments/1/revision", to).await?;
-    let end = until(&mut api, &mut living, |one| one["state"] != "rolling" && one["state"] != "rolling back")
+    let end = until(&mut api, &mut tasks, |one| one["state"] != "rolling" && one["state"] != "rolling back")
         .await?;
     let (harmed, on_good) = (tally.harmed.load(Relaxed), tally.on_good.load(Relaxed));
     ensure!(end["state"] == "rolled back", "the rollout ended as {} after {harmed} agents", end["state"]);
     ensure!(harmed <= agents.div_ceil(10), "{harmed} agents got the bad revision, more than the first stage");
     ensure!(on_good == agents, "{} agents did not return to the previous revision", agents - on_good);
-    let times = tally.first_failure.get().zip(tally.all_back.get()).context("no agent failed")?;
+    let times = tally.first_failure.get().zip(tally.all_reverted.get()).context("no agent failed")?;
     Ok((harmed, *times.1 - *times.0))
 }
 
-/// Reads the assignment until it is as expected.
+/// Polls the assignment until `predicate` holds.
 async fn until(
     api: &mut Connection,
-    living: &mut JoinSet<anyhow::Result<()>>,
-    holds: impl Fn(&Value) -> bool,
+    tasks: &mut JoinSet<anyhow::Result<()>>,
+    predicate: impl Fn(&Value) -> bool,
 ) -> anyhow::Result<Value> {
-    let end = Instant::now() + LIMIT;
+    let end = Instant::now() + ROLLOUT_TIMEOUT;
     loop {
-        sleep(LOOK).await;
-        if let Some(ended) = living.try_join_next() {
+        sleep(POLL_INTERVAL).await;
+        if let Some(ended) = tasks.try_join_next() {
             ended?.context("an agent lost its connection")?;
         }
         let one = api.call("GET", "/api/v1/assignments/1", Value::Null).await?;
-        if holds(&one) {
+        if predicate(&one) {
             return Ok(one);
         }
         ensure!(Instant::now() < end, "timed out waiting for the rollout: {one}");
@@ -117,27 +117,27 @@ async fn until(
 }
 
 /// One agent: applies whatever it is offered, and is healthy only on the first revision.
-async fn live(mut agent: Agent, target: Target, tally: Arc<Tally>, agents: usize) -> anyhow::Result<()> {
-    let (mut held, mut fails_at) = (Vec::new(), None);
+async fn run_agent(mut agent: Agent, target: Target, tally: Arc<Tally>, agents: usize) -> anyhow::Result<()> {
+    let (mut current_hash, mut fails_at) = (Vec::new(), None);
     loop {
         tokio::select! {
             offer = agent.offer() => {
                 let Some(hash) = offer? else { continue };
                 let good = tally.good.get_or_init(|| hash.clone());
-                tally.on_good.fetch_sub(usize::from(held == *good), Relaxed);
+                tally.on_good.fetch_sub(usize::from(current_hash == *good), Relaxed);
                 fails_at = (hash != *good).then(|| Instant::now() + FAILS_AFTER);
                 if fails_at.is_some() {
                     tally.harmed.fetch_add(1, Relaxed);
-                } else if tally.on_good.fetch_add(1, Relaxed) + 1 == agents && !held.is_empty() {
-                    tally.all_back.get_or_init(Instant::now);
+                } else if tally.on_good.fetch_add(1, Relaxed) + 1 == agents && !current_hash.is_empty() {
+                    tally.all_reverted.get_or_init(Instant::now);
                 }
-                held = hash;
-                agent.applied(&target, &held, Some(true)).await?;
+                current_hash = hash;
+                agent.applied(&target, &current_hash, Some(true)).await?;
             }
             () = sleep_until(fails_at.unwrap_or_else(Instant::now)), if fails_at.is_some() => {
                 fails_at = None;
                 tally.first_failure.get_or_init(Instant::now);
-                agent.applied(&target, &held, Some(false)).await?;
+                agent.applied(&target, &current_hash, Some(false)).await?;
             }
         }
     }

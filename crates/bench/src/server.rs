@@ -1,5 +1,5 @@
-//! Starts servers to be measured: Muster with a fresh data folder, and the yardstick, a server on opamp-go.
-//! Both end, and their files go, when the value is dropped.
+//! Starts the servers under test: Muster with a fresh data directory, and the baseline, an opamp-go server. Each is
+//! stopped and its files are removed on drop.
 
 use std::{
     fs::{self, File},
@@ -12,14 +12,14 @@ use std::{
 use anyhow::{Context, bail};
 use serde::Deserialize;
 
-use super::process::held;
+use super::process::kill_with_parent;
 
-/// A server that was started here.
+/// A server child process.
 #[derive(Debug)]
 pub(super) struct Server {
     child: Child,
     folder: PathBuf,
-    /// Where agents connect.
+    /// The OpAMP endpoint.
     pub(super) opamp: String,
     /// The URL of Muster's console.
     pub(super) console: String,
@@ -27,7 +27,7 @@ pub(super) struct Server {
     pub(super) ca: Option<PathBuf>,
     /// URL and password of the API, if it has one.
     pub(super) api: Option<(String, String)>,
-    /// Where the yardstick is told to push.
+    /// The baseline server's endpoint for triggering a push.
     pub(super) control: Option<String>,
 }
 
@@ -41,10 +41,10 @@ struct Ready {
     ca_file: Option<PathBuf>,
 }
 
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Server {
-    /// `muster server` on loopback, on ports that the kernel chooses.
+    /// Starts `muster server` on loopback, on ephemeral ports.
     pub(super) fn muster(program: &Path, tls: bool) -> anyhow::Result<Self> {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let server = Self::launch(program, [any; 2], |command| {
@@ -97,8 +97,8 @@ impl Server {
         }
     }
 
-    /// The baseline server. One that `pushes` remembers its connections; otherwise it keeps no state.
-    pub(super) fn yardstick(program: &Path, tls: bool, pushes: bool) -> anyhow::Result<Self> {
+    /// Starts the baseline server. With `pushes`, it tracks its connections; otherwise it keeps no state.
+    pub(super) fn baseline(program: &Path, tls: bool, pushes: bool) -> anyhow::Result<Self> {
         let (mut command, folder) = (Command::new(program), temporary_folder()?);
         let ca = tls.then(|| folder.join("certificate.pem"));
         if let Some(file) = &ca {
@@ -121,19 +121,19 @@ impl Server {
         Ok(server)
     }
 
-    /// Any other server, which is ready once it has logged `ready`.
-    pub(super) fn logging(command: Command, ready: &str) -> anyhow::Result<Self> {
+    /// Starts any other server and waits until it has logged `ready`.
+    pub(super) fn start_until_logged(command: Command, ready: &str) -> anyhow::Result<Self> {
         let mut server = Self::start(command, temporary_folder()?)?;
         server.wait_for(|log| log.contains(ready).then(String::new))?;
         Ok(server)
     }
 
-    /// Where Muster keeps its data.
+    /// Muster's data directory.
     pub(super) fn data(&self) -> PathBuf {
         self.folder.join("data")
     }
 
-    /// A folder that only this user can look into, and that goes with the server.
+    /// A private directory that is removed with the server.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
@@ -145,7 +145,7 @@ impl Server {
     fn start(command: Command, folder: PathBuf) -> anyhow::Result<Self> {
         let log = File::create(folder.join("log"))?;
         let program = command.get_program().to_owned();
-        let child = held(&command)?
+        let child = kill_with_parent(&command)?
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -163,19 +163,19 @@ impl Server {
         })
     }
 
-    /// Looks until `found` finds what it looks for in the log or elsewhere.
-    fn wait_for(&mut self, found: impl Fn(&str) -> Option<String>) -> anyhow::Result<String> {
-        let end = Instant::now() + START_LIMIT;
+    /// Polls until `probe`, which is given the log, returns a value.
+    fn wait_for(&mut self, probe: impl Fn(&str) -> Option<String>) -> anyhow::Result<String> {
+        let end = Instant::now() + START_TIMEOUT;
         loop {
             let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
-            if let Some(text) = found(&log) {
+            if let Some(text) = probe(&log) {
                 return Ok(text);
             }
             if let Some(status) = self.child.try_wait()? {
                 bail!("the server exited at startup ({status}): {log}");
             }
             if Instant::now() > end {
-                bail!("the server was not ready after {} s: {log}", START_LIMIT.as_secs());
+                bail!("the server was not ready after {} s: {log}", START_TIMEOUT.as_secs());
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -190,7 +190,7 @@ impl Drop for Server {
     }
 }
 
-/// Only for this user: the server's credentials will lie in it.
+/// Creates a directory that only this user can access, because it will hold the server's credentials.
 pub(super) fn temporary_folder() -> anyhow::Result<PathBuf> {
     use std::os::unix::fs::DirBuilderExt;
     let folder = std::env::temp_dir().join(format!("muster-bench-{:016x}", getrandom::u64()?));

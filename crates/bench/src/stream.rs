@@ -1,4 +1,4 @@
-//! A plain or TLS connection with a receive buffer. Knows neither WebSocket nor HTTP.
+//! A plain or TLS connection with a receive buffer, independent of WebSocket and HTTP.
 
 use std::io;
 
@@ -36,32 +36,33 @@ impl Stream {
 
 /// Bytes received and not yet consumed.
 #[derive(Debug, Default)]
-pub(super) struct Inbox {
+pub(super) struct ReadBuffer {
     bytes: Vec<u8>,
     start: usize,
     end: usize,
 }
 
-impl Inbox {
-    /// What is there now.
+impl ReadBuffer {
     pub(super) fn unread(&self) -> &[u8] {
         &self.bytes[self.start..self.end]
     }
 
-    /// Forgets the first `count` unread bytes.
+    /// Discards the first `count` unread bytes.
     pub(super) fn consume(&mut self, count: usize) {
         self.start += count;
         if self.start == self.end {
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
         }
     }
 
-    /// Waits for more. The end of the stream is an error: nobody here expects it. Cancel safe.
+    /// Reads more bytes. End of stream is always unexpected, and so an error. Cancel safe.
     pub(super) async fn fill(&mut self, stream: &mut Stream) -> io::Result<()> {
         const ROOM: usize = 512;
         if self.bytes.len() - self.end < ROOM / 2 {
             self.bytes.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
+            self.end -= self.start;
+            self.start = 0;
             self.bytes.resize(self.end + ROOM, 0);
         }
         match stream.read(&mut self.bytes[self.end..]).await? {

@@ -1,9 +1,9 @@
-//! Figures as text: sentences for one run, a Markdown table for a comparison.
+//! Formats results: a text summary for one run, and a Markdown table for a comparison.
 
-use super::measure::{Figures, Mode};
+use super::measure::{Mode, RunMetrics};
 
-/// One run, for a person.
-pub(super) fn sentences(mode: Mode, figures: &Figures) -> String {
+/// A human-readable summary of one run.
+pub(super) fn summary(mode: Mode, metrics: &RunMetrics) -> String {
     let mut lines = Vec::new();
     let noun = match mode {
         Mode::Joins | Mode::Ramp => "joins",
@@ -12,38 +12,38 @@ pub(super) fn sentences(mode: Mode, figures: &Figures) -> String {
     };
     lines.push(format!(
         "{} agents; {} {noun} in {:.1} s ({:.0}/s), {} errors",
-        figures.agents,
-        figures.done,
-        figures.window,
-        figures.done as f64 / figures.window,
-        figures.errors
+        metrics.agents,
+        metrics.done,
+        metrics.window,
+        metrics.done as f64 / metrics.window,
+        metrics.errors
     ));
-    if let (Some(cpu), Some(in_window)) = (figures.server_cpu, figures.server_cpu_in_window) {
+    if let (Some(cpu), Some(in_window)) = (metrics.server_cpu, metrics.server_cpu_in_window) {
         lines.push(format!(
             "server: {cpu:.3} s CPU time ({:.0} % system), including {in_window:.3} s under load ({:.0} % \
              of a core); client {:.3} s ({:.0} % of a core)",
-            figures.server_kernel_share.unwrap_or_default() * 100.0,
-            in_window / figures.window * 100.0,
-            figures.client_cpu,
-            figures.client_cpu / figures.window * 100.0
+            metrics.server_kernel_share.unwrap_or_default() * 100.0,
+            in_window / metrics.window * 100.0,
+            metrics.client_cpu,
+            metrics.client_cpu / metrics.window * 100.0
         ));
     }
     if let (Some(rate), Some(each), true) =
-        (figures.per_cpu_second(), figures.micros_each(), figures.done > 0)
+        (metrics.per_cpu_second(), metrics.micros_each(), metrics.done > 0)
     {
         lines.push(format!("per server CPU-second: {rate:.0} {noun}; {each:.1} µs each"));
     }
-    if let (Some(bytes), Some((before, with))) = (figures.bytes_per_agent(), figures.resident) {
+    if let (Some(bytes), Some((before, loaded))) = (metrics.bytes_per_agent(), metrics.resident) {
         lines.push(format!(
             "resident: {:.1} MiB before, {:.1} MiB with the agents: {bytes:.0} bytes per idle agent",
             before as f64 / 1048576.0,
-            with as f64 / 1048576.0
+            loaded as f64 / 1048576.0
         ));
     }
-    for (name, latency) in &figures.answers {
+    for (name, latency) in &metrics.answers {
         lines.push(format!("{name}: p50 {:.1} ms, p99 {:.1} ms", latency.p50, latency.p99));
     }
-    if let Some(api) = figures.api {
+    if let Some(api) = metrics.api {
         lines.push(format!(
             "API under load: p50 {:.1} ms, p99 {:.1} ms, max {:.1} ms over {} requests",
             api.p50, api.p99, api.worst, api.requests
@@ -52,35 +52,35 @@ pub(super) fn sentences(mode: Mode, figures: &Figures) -> String {
     lines.join("\n")
 }
 
-/// All rounds of one load.
+/// All rounds of one workload.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) mode: Mode,
-    pub(super) ours: Vec<Figures>,
+    pub(super) ours: Vec<RunMetrics>,
     /// Empty where only Muster is measured.
-    pub(super) yardstick: Vec<Figures>,
+    pub(super) baseline: Vec<RunMetrics>,
 }
 
 impl Outcome {
-    /// Each run with a name for it.
-    pub(super) fn named(&self) -> impl Iterator<Item = (String, &Figures)> {
-        let ours = self.ours.iter().map(|figures| (format!("{:?} on muster", self.mode), figures));
-        ours.chain(self.yardstick.iter().map(|figures| (format!("{:?} on the baseline", self.mode), figures)))
+    /// Each run with a label.
+    pub(super) fn named(&self) -> impl Iterator<Item = (String, &RunMetrics)> {
+        let ours = self.ours.iter().map(|metrics| (format!("{:?} on muster", self.mode), metrics));
+        ours.chain(self.baseline.iter().map(|metrics| (format!("{:?} on the baseline", self.mode), metrics)))
     }
 }
 
-/// What a figure is to be, as a ratio to the yardstick or as bytes.
+/// The target for a metric, as a ratio to the baseline or in bytes.
 enum Goal {
     AtLeast(f64),
     AtMost(f64),
     BytesAtMost(f64),
 }
 
-/// A line of the table: what it is called, where the figure is, how it is written and what it is to be.
+/// A table row: its workload, label, metric and target.
 struct Row {
     mode: Mode,
     name: &'static str,
-    figure: fn(&Figures) -> Option<f64>,
+    metric: fn(&RunMetrics) -> Option<f64>,
     goal: Goal,
 }
 
@@ -90,67 +90,67 @@ const ROWS: [Row; 11] = [
     Row {
         mode: Mode::Status,
         name: "changed statuses (456 B) per CPU-second",
-        figure: Figures::per_cpu_second,
+        metric: RunMetrics::per_cpu_second,
         goal: Goal::AtLeast(2.0),
     },
     Row {
         mode: Mode::Heartbeat,
         name: "heartbeats per CPU-second",
-        figure: Figures::per_cpu_second,
+        metric: RunMetrics::per_cpu_second,
         goal: Goal::AtLeast(1.5),
     },
     Row {
         mode: Mode::Http,
         name: "statuses over HTTP per CPU-second",
-        figure: Figures::per_cpu_second,
+        metric: RunMetrics::per_cpu_second,
         goal: Goal::AtLeast(2.7),
     },
     Row {
         mode: Mode::HttpGzip,
         name: "the same, client accepts gzip",
-        figure: Figures::per_cpu_second,
+        metric: RunMetrics::per_cpu_second,
         goal: Goal::AtLeast(2.5),
     },
     Row {
         mode: Mode::Ramp,
         name: "joins per CPU-second",
-        figure: Figures::per_cpu_second,
+        metric: RunMetrics::per_cpu_second,
         goal: Goal::AtLeast(1.5),
     },
     Row {
         mode: Mode::Joins,
         name: "joins that disconnect at once, per CPU-second",
-        figure: Figures::per_cpu_second,
+        metric: RunMetrics::per_cpu_second,
         goal: Goal::AtLeast(1.5),
     },
     Row {
         mode: Mode::Push,
         name: "offers to all, applied and stored, per CPU-second",
-        figure: Figures::per_cpu_second,
+        metric: RunMetrics::per_cpu_second,
         goal: Goal::AtLeast(1.1),
     },
     Row {
         mode: Mode::Fleet,
         name: "µs per heartbeat at the pace of a fleet",
-        figure: Figures::micros_each,
+        metric: RunMetrics::micros_each,
         goal: Goal::AtMost(0.5),
     },
     Row {
         mode: Mode::Fleet,
         name: "bytes per idle agent",
-        figure: Figures::bytes_per_agent,
+        metric: RunMetrics::bytes_per_agent,
         goal: Goal::AtMost(0.3),
     },
     Row {
         mode: Mode::Idle,
         name: "bytes per idle agent, TLS",
-        figure: Figures::bytes_per_agent,
+        metric: RunMetrics::bytes_per_agent,
         goal: Goal::BytesAtMost(16.0 * KIB),
     },
     Row {
         mode: Mode::Mix,
         name: "fleet mix, events per CPU-second",
-        figure: Figures::per_cpu_second,
+        metric: RunMetrics::per_cpu_second,
         goal: Goal::AtLeast(2.5),
     },
 ];
@@ -166,7 +166,7 @@ fn tls_goal(row: &Row) -> Option<Goal> {
     }
 }
 
-/// The table in Markdown, with what a reader needs to judge it.
+/// The comparison as a Markdown table, with the conditions of the run.
 pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool, tls: bool) -> String {
     let mut text = format!("{}\n\n", machine());
     text.push_str(&format!("Medians of {rounds} paired round{}.", if rounds == 1 { "" } else { "s" }));
@@ -189,31 +189,31 @@ pub(super) fn comparison(outcomes: &[Outcome], rounds: u16, quick: bool, tls: bo
         let (p50, p99) = (api(outcome, |api| api.p50), api(outcome, |api| api.p99));
         if let (Some(p50), Some(p99)) = (p50, p99) {
             let requests: usize =
-                outcome.ours.iter().filter_map(|figures| figures.api).map(|api| api.requests).sum();
+                outcome.ours.iter().filter_map(|metrics| metrics.api).map(|api| api.requests).sum();
             text.push_str(&format!(
                 "\nAPI under the load {:?}, {requests} requests for 100 agents: p50 {p50:.1} ms, p99 {p99:.1} ms.\n",
                 outcome.mode
             ));
         }
     }
-    text.push_str(&questions(outcomes));
+    text.push_str(&query_table(outcomes));
     text
 }
 
-/// How quickly each question was answered, with the goal of a hundred milliseconds for all but one in a hundred.
-fn questions(outcomes: &[Outcome]) -> String {
+/// A table of API query latencies, with a target of 100 ms at p99.
+fn query_table(outcomes: &[Outcome]) -> String {
     let Some(outcome) = outcomes.iter().find(|outcome| outcome.mode == Mode::Inventory) else {
         return String::new();
     };
-    let agents = outcome.ours.iter().map(|figures| figures.agents).max().unwrap_or_default();
+    let agents = outcome.ours.iter().map(|metrics| metrics.agents).max().unwrap_or_default();
     let mut text = format!(
         "\n| API with {agents} agents in the store | p50 ms | p99 ms | goal 100 ms |\n|---|--:|--:|---|\n"
     );
-    let names = outcome.ours.first().map(|figures| figures.answers.iter().map(|(name, _)| name));
+    let names = outcome.ours.first().map(|metrics| metrics.answers.iter().map(|(name, _)| name));
     for name in names.into_iter().flatten() {
-        let of = |figure: fn(&super::api::Latency) -> f64| {
-            let all = outcome.ours.iter().flat_map(|figures| &figures.answers);
-            median(all.filter(|(other, _)| other == name).map(|(_, latency)| figure(latency)).collect())
+        let of = |metric: fn(&super::api::Latency) -> f64| {
+            let all = outcome.ours.iter().flat_map(|metrics| &metrics.answers);
+            median(all.filter(|(other, _)| other == name).map(|(_, latency)| metric(latency)).collect())
         };
         let (p50, p99) = (of(|latency| latency.p50), of(|latency| latency.p99));
         if let (Some(p50), Some(p99)) = (p50, p99) {
@@ -224,45 +224,45 @@ fn questions(outcomes: &[Outcome]) -> String {
     text
 }
 
-fn api(outcome: &Outcome, figure: fn(&super::api::Latency) -> f64) -> Option<f64> {
-    median(outcome.ours.iter().filter_map(|figures| figures.api.as_ref()).map(figure).collect())
+fn api(outcome: &Outcome, metric: fn(&super::api::Latency) -> f64) -> Option<f64> {
+    median(outcome.ours.iter().filter_map(|metrics| metrics.api.as_ref()).map(metric).collect())
 }
 
 fn line(row: &Row, outcome: &Outcome) -> String {
-    let values = |figures: &[Figures]| -> Vec<f64> { figures.iter().filter_map(row.figure).collect() };
-    let (ours, yardstick) = (values(&outcome.ours), values(&outcome.yardstick));
-    // Round by round: both figures of a pair had the same minutes.
-    let ratio = median(ours.iter().zip(&yardstick).map(|(ours, yardstick)| ours / yardstick).collect());
+    let values = |metrics: &[RunMetrics]| -> Vec<f64> { metrics.iter().filter_map(row.metric).collect() };
+    let (ours, baseline) = (values(&outcome.ours), values(&outcome.baseline));
+    // Take the ratio per round, because both runs of a pair had the same conditions.
+    let ratio = median(ours.iter().zip(&baseline).map(|(ours, baseline)| ours / baseline).collect());
     let ours = median(ours);
     let (goal, met) = match row.goal {
-        Goal::AtLeast(least) => (format!("≥ {least} ×"), ratio.map(|ratio| ratio >= least)),
-        Goal::AtMost(most) => (format!("≤ {most} ×"), ratio.map(|ratio| ratio <= most)),
-        Goal::BytesAtMost(most) => (format!("≤ {most}"), ours.map(|bytes| bytes <= most)),
+        Goal::AtLeast(min) => (format!("≥ {min} ×"), ratio.map(|ratio| ratio >= min)),
+        Goal::AtMost(max) => (format!("≤ {max} ×"), ratio.map(|ratio| ratio <= max)),
+        Goal::BytesAtMost(max) => (format!("≤ {max}"), ours.map(|bytes| bytes <= max)),
     };
     let met = met.map_or("", |met| if met { "met" } else { "missed" });
     format!(
         "| {} | {} | {} | {} | {goal} | {met} | {} | {} |\n",
         row.name,
         ours.map_or("".into(), number),
-        median(yardstick).map_or("".into(), number),
+        median(baseline).map_or("".into(), number),
         ratio.map_or("".into(), |ratio| format!("{ratio:.2}")),
         shares(&outcome.ours),
-        shares(&outcome.yardstick),
+        shares(&outcome.baseline),
     )
 }
 
-/// Shares of a core: the server's and the load generator's.
-fn shares(figures: &[Figures]) -> String {
+/// CPU usage of the server and the load generator, as shares of one core.
+fn shares(metrics: &[RunMetrics]) -> String {
     let server =
-        median(figures.iter().filter_map(|run| Some(run.server_cpu_in_window? / run.window)).collect());
-    let client = median(figures.iter().map(|run| run.client_cpu / run.window).collect());
+        median(metrics.iter().filter_map(|run| Some(run.server_cpu_in_window? / run.window)).collect());
+    let client = median(metrics.iter().map(|run| run.client_cpu / run.window).collect());
     match (server, client) {
         (Some(server), Some(client)) => format!("{:.0} % / {:.0} %", server * 100.0, client * 100.0),
         _ => String::new(),
     }
 }
 
-/// With separators between thousands; smaller figures with one decimal, and small ones with two.
+/// Formats a number with thousands separators, with one decimal below 1,000 and two below 10.
 pub(super) fn number(value: f64) -> String {
     if value < 1_000.0 {
         return if value < 10.0 { format!("{value:.2}") } else { format!("{value:.1}") };
@@ -288,7 +288,7 @@ pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
     }
 }
 
-/// Day, processor and kernel: figures without them cannot be compared.
+/// Date, CPU and kernel, which are needed to compare results.
 pub(super) fn machine() -> String {
     let cpu = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = cpu
@@ -308,8 +308,8 @@ pub(super) fn machine() -> String {
 mod tests {
     use super::*;
 
-    fn figures(done: u64, cpu: f64) -> Figures {
-        Figures {
+    fn run_metrics(done: u64, cpu: f64) -> RunMetrics {
+        RunMetrics {
             agents: 10,
             done,
             window: 1.0,
@@ -324,8 +324,8 @@ mod tests {
     fn a_line_shows_the_medians_and_the_ratio_of_the_pairs() {
         let outcome = Outcome {
             mode: Mode::Status,
-            ours: vec![figures(2_000, 1.0), figures(90_000, 1.0), figures(100_000, 1.0)],
-            yardstick: vec![figures(1_000, 1.0), figures(50_000, 1.0), figures(60_000, 1.0)],
+            ours: vec![run_metrics(2_000, 1.0), run_metrics(90_000, 1.0), run_metrics(100_000, 1.0)],
+            baseline: vec![run_metrics(1_000, 1.0), run_metrics(50_000, 1.0), run_metrics(60_000, 1.0)],
         };
         assert_eq!(
             line(&ROWS[0], &outcome),
@@ -334,9 +334,9 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_without_a_yardstick_is_held_against_its_limit() {
-        let run = Figures { resident: Some((1_000, 1_000 + 10 * 20_000)), ..figures(0, 0.1) };
-        let outcome = Outcome { mode: Mode::Idle, ours: vec![run], yardstick: Vec::new() };
+    fn metric_without_a_baseline_is_compared_with_its_limit() {
+        let run = RunMetrics { resident: Some((1_000, 1_000 + 10 * 20_000)), ..run_metrics(0, 0.1) };
+        let outcome = Outcome { mode: Mode::Idle, ours: vec![run], baseline: Vec::new() };
         assert_eq!(
             line(&ROWS[9], &outcome),
             "| bytes per idle agent, TLS | 20,000 |  |  | ≤ 16384 | missed | 10 % / 50 % |  |\n"
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn medians_of_an_even_number_lie_between() {
+    fn median_of_an_even_count_is_the_midpoint() {
         assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), Some(2.5));
         assert_eq!(median(Vec::new()), None);
     }

@@ -1,4 +1,4 @@
-//! Where the load goes: the server's address, how to reach it and from which source addresses.
+//! The load target: the server's address, TLS settings and source addresses.
 
 use std::{
     fmt,
@@ -22,7 +22,7 @@ use super::stream::Stream;
 pub(super) struct Target {
     address: SocketAddr,
     tls: Option<(tokio_rustls::TlsConnector, ServerName<'static>)>,
-    /// The lines of each request that are the same for all agents: Host and Authorization.
+    /// Request headers shared by all agents: Host and Authorization.
     pub(super) headers: String,
     pub(super) path: String,
     source: Arc<AtomicU32>,
@@ -35,7 +35,7 @@ impl fmt::Debug for Target {
 }
 
 impl Target {
-    /// `url` with the scheme http, https, ws or wss. Anything but loopback needs `permitted`.
+    /// Parses an http, https, ws or wss URL. A non-loopback address requires `permitted`.
     pub(super) fn new(
         url: &str,
         token: Option<&str>,
@@ -85,7 +85,7 @@ impl Target {
         Self { headers, path: path.to_owned(), ..self.clone() }
     }
 
-    /// A new connection, with TLS when the URL asks for it.
+    /// Opens a connection, with TLS if the URL requires it.
     pub(super) async fn connect(&self) -> anyhow::Result<Stream> {
         let tcp = self.dial().await.with_context(|| format!("cannot connect to {}", self.address))?;
         tcp.set_nodelay(true)?;
@@ -95,8 +95,8 @@ impl Target {
         })
     }
 
-    /// From many addresses of the loopback network in turn: one address has about 28,000 ports, and a closed
-    /// connection keeps its port for a minute.
+    /// Rotates through loopback source addresses, because each has only about 28,000 ports and a closed connection
+    /// holds its port for a minute.
     async fn dial(&self) -> std::io::Result<TcpStream> {
         let IpAddr::V4(ip) = self.address.ip() else { return TcpStream::connect(self.address).await };
         if !ip.is_loopback() {

@@ -16,9 +16,9 @@ use tar::{Builder, EntryType, Header};
 
 use crate::{Blobs, Origin};
 
-/// The largest context, in bytes.
+/// Maximum context size, in bytes.
 const MAX_CONTEXT: u64 = 1 << 30;
-/// The largest Dockerfile or ignore file, in bytes.
+/// Maximum size of a Dockerfile or ignore file, in bytes.
 const MAX_TEXT: u64 = 1 << 20;
 /// A file of this size gets blobs of its own.
 const LARGE_FILE: u64 = 256 << 10;
@@ -62,7 +62,7 @@ impl Packer {
         }
         for context in build.local_contexts() {
             let root = origin.locate(project, context);
-            origin.check(&root).map_err(at(&root))?;
+            origin.check(&root).map_err(with_path(&root))?;
             let own = dockerfile
                 .iter()
                 .filter(|_| *context == build.context)
@@ -70,11 +70,12 @@ impl Packer {
             let ignore_file = own.chain([root.join(".dockerignore")]).find(|it| origin.has_file(it));
             let rules =
                 ignore_file.as_deref().map(|it| read_text(origin, it)).transpose()?.unwrap_or_default();
-            let key = (root.canonicalize().map_err(at(&root))?, rules);
+            let key = (root.canonicalize().map_err(with_path(&root))?, rules);
             if !self.packed.contains_key(&key) {
                 let ignore = Ignore::parse(&key.1)
                     .map_err(|error| io::Error::other(format!(".dockerignore: {error}")))?;
-                let chunks = Chunks { blobs: &mut self.blobs, list: Vec::new(), open: Vec::new(), total: 0 };
+                let chunks =
+                    Chunks { blobs: &mut self.blobs, list: Vec::new(), pending: Vec::new(), total: 0 };
                 let mut archive = Builder::new(chunks);
                 pack(origin, &mut archive, &root, Path::new(""), &ignore)?;
                 let mut chunks = archive.into_inner()?;
@@ -87,15 +88,18 @@ impl Packer {
     }
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+fn with_path(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 fn read_text(origin: &Origin, path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    origin.open(path).and_then(|it| it.take(MAX_TEXT + 1).read_to_end(&mut bytes)).map_err(at(path))?;
+    origin
+        .open(path)
+        .and_then(|it| it.take(MAX_TEXT + 1).read_to_end(&mut bytes))
+        .map_err(with_path(path))?;
     if bytes.len() as u64 > MAX_TEXT {
-        return Err(at(path)(io::Error::other("larger than 1 MiB")));
+        return Err(with_path(path)(io::Error::other("larger than 1 MiB")));
     }
     crate::files::decode(&bytes, &path.display().to_string()).map_err(|it| io::Error::other(it.to_string()))
 }
@@ -111,12 +115,12 @@ fn pack(
     let listed = fs::read_dir(root.join(directory)).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let mut entries = match listed {
         Err(_) if ignore.excludes(directory) => return Ok(()),
-        listed => listed.map_err(at(&root.join(directory)))?,
+        listed => listed.map_err(with_path(&root.join(directory)))?,
     };
     entries.sort_by_key(fs::DirEntry::file_name);
     for entry in entries {
         let (name, path) = (directory.join(entry.file_name()), entry.path());
-        let meta = entry.metadata().map_err(at(&path))?;
+        let meta = entry.metadata().map_err(with_path(&path))?;
         let excluded = ignore.excludes(&name);
         let mut header = Header::new_gnu();
         header.set_mode(origin.permissions(&meta).0 & 0o7777);
@@ -129,21 +133,22 @@ fn pack(
             pack(origin, archive, root, &name, ignore)?;
         } else if meta.is_symlink() && !excluded {
             header.set_entry_type(EntryType::Symlink);
-            archive.append_link(&mut header, &name, fs::read_link(&path).map_err(at(&path))?)?;
+            archive.append_link(&mut header, &name, fs::read_link(&path).map_err(with_path(&path))?)?;
         } else if meta.is_file() && !excluded {
             let (chunks, is_large) = (archive.get_mut(), meta.len() >= LARGE_FILE);
             if chunks.total + meta.len() > MAX_CONTEXT {
-                return Err(at(&path)(io::Error::other(
+                return Err(with_path(&path)(io::Error::other(
                     "the context exceeds 1 GiB here; list large directories in .dockerignore",
                 )));
             }
             if is_large
-                || (chunks.open.len() >= MIN_BLOB && Sha256::digest(name.as_os_str().as_bytes())[0] < 16)
+                || (chunks.pending.len() >= MIN_BLOB && Sha256::digest(name.as_os_str().as_bytes())[0] < 16)
             {
                 chunks.cut();
             }
             // A file that changes size meanwhile must not corrupt the archive.
-            let content = fs::File::open(&path).map_err(at(&path))?.chain(io::repeat(0)).take(meta.len());
+            let content =
+                fs::File::open(&path).map_err(with_path(&path))?.chain(io::repeat(0)).take(meta.len());
             header.set_size(meta.len());
             archive.append_data(&mut header, &name, content)?;
             if is_large {
@@ -158,15 +163,15 @@ fn pack(
 struct Chunks<'a> {
     blobs: &'a mut Blobs,
     list: Vec<String>,
-    open: Vec<u8>,
+    pending: Vec<u8>,
     total: u64,
 }
 
 impl Chunks<'_> {
     fn cut(&mut self) {
-        if !self.open.is_empty() {
-            let sha256 = hex::encode(Sha256::digest(&self.open));
-            self.blobs.insert(sha256.clone(), std::mem::take(&mut self.open));
+        if !self.pending.is_empty() {
+            let sha256 = hex::encode(Sha256::digest(&self.pending));
+            self.blobs.insert(sha256.clone(), std::mem::take(&mut self.pending));
             self.list.push(sha256);
         }
     }
@@ -174,10 +179,10 @@ impl Chunks<'_> {
 
 impl Write for Chunks<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let length = bytes.len().min(MAX_BLOB - self.open.len());
-        self.open.extend_from_slice(&bytes[..length]);
+        let length = bytes.len().min(MAX_BLOB - self.pending.len());
+        self.pending.extend_from_slice(&bytes[..length]);
         self.total += length as u64;
-        if self.open.len() == MAX_BLOB {
+        if self.pending.len() == MAX_BLOB {
             self.cut();
         }
         Ok(length)

@@ -1,5 +1,4 @@
-//! Compose files, and exactly what they ask for: the variables that they use, and the files that they
-//! name. Nothing else is read, and nothing else is sent.
+//! Reads Compose files and exactly the variables and files that they reference. Nothing else is read or sent.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,26 +12,24 @@ use compose::{Input, Lookup, ReferenceKind, SecretSource, SourceFile, dotenv};
 
 use crate::{Error, Kind, Options, Origin};
 
-/// Names that are looked for, the first wins, as Docker Compose has them.
+/// Default file names, in Docker Compose's order of precedence.
 const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
-/// A file of one of these names beside it goes over it.
+/// Names of the override file that is merged over the default file.
 const OVERRIDES: [&str; 4] = [
     "compose.override.yml",
     "compose.override.yaml",
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
-/// The server takes no larger content of a secret or configuration.
+/// The server's size limit for a secret or config.
 const MAX_CONTENT: u64 = 512 << 10;
 
-/// What is to be deployed.
+/// The inputs of a deployment.
 pub struct Sources {
-    /// The project's name.
     pub project: String,
     /// The sources of relative bind mounts, from the project directory.
     pub binds: BTreeSet<String>,
     pub(crate) deploy: Deploy,
-    /// The project directory.
     pub(crate) directory: PathBuf,
     /// The services that are built.
     pub(crate) builds: BTreeMap<String, compose::Build>,
@@ -41,27 +38,32 @@ pub struct Sources {
 /// Compose files and variables that have been found but not interpreted.
 pub struct Project<'a> {
     options: &'a Options,
-    known: Known<'a>,
+    variables: Variables<'a>,
     files: Vec<TextFile>,
     directory: PathBuf,
 }
 
 impl<'a> Project<'a> {
-    /// Reads the Compose files and `.env`. Without files in the options, they are looked for from `start`.
+    /// Reads the Compose files and `.env`. If the options name no files, searches from `start`.
     pub fn open(origin: &'a Origin, start: &Path, options: &'a Options) -> Result<Self, Error> {
-        let mut known =
-            Known { origin, from_files: BTreeMap::new(), stored: BTreeMap::new(), asked: RefCell::default() };
+        let mut variables = Variables {
+            origin,
+            from_files: BTreeMap::new(),
+            stored: BTreeMap::new(),
+            used: RefCell::default(),
+        };
         // The first env file can choose the Compose files, whose directory can have a `.env` of its own.
         let first = if options.files.is_empty() { start.to_owned() } else { directory_of(&options.files) };
-        known.load(options, &first)?;
-        let paths = compose_files(start, options, &known)?;
+        variables.load(options, &first)?;
+        let paths = compose_files(start, options, &variables)?;
         let directory = directory_of(&paths);
         if directory != first {
-            known.load(options, &directory)?;
+            variables.load(options, &directory)?;
         }
-        let files = paths.iter().map(|path| text_of(origin, path)).collect::<Result<Vec<_>, _>>()?;
-        let project = Self { options, known, files, directory };
-        if let Some(name) = project.wanted().filter(|name| !model::service::is_name(name)) {
+        let files =
+            paths.iter().map(|path| read_compose_file(origin, path)).collect::<Result<Vec<_>, _>>()?;
+        let project = Self { options, variables, files, directory };
+        if let Some(name) = project.requested_name().filter(|name| !model::service::is_name(name)) {
             return Err(Error::new(Kind::Usage, format!("--project: invalid project name {name:?}"))
                 .hint("Use at most 55 lowercase letters and digits, with _ and - allowed in between."));
         }
@@ -70,63 +72,73 @@ impl<'a> Project<'a> {
 
     /// The project's name, if it has one.
     pub fn name(&self) -> Option<String> {
-        let reading = self.reading();
-        self.wanted()
-            .or_else(|| reading.with(None, compose::declared_name))
-            .or_else(|| reading.name_of_directory())
+        let reader = self.reader();
+        self.requested_name()
+            .or_else(|| reader.with_input(None, compose::declared_name))
+            .or_else(|| reader.name_of_directory())
     }
 
     /// Interprets the files. `stored` are the project's variables on the server, which override all others and are
     /// not sent.
     pub fn read(mut self, stored: BTreeMap<String, String>) -> Result<Sources, Error> {
-        self.known.stored = stored;
-        let mut reading = self.reading();
+        self.variables.stored = stored;
+        let mut reader = self.reader();
         // A name in the files is left to the loader, which reports an invalid one with its line.
-        let is_declared = || reading.with(None, compose::declared_name).is_some();
-        let project = self.wanted().or_else(|| reading.name_of_directory().filter(|_| !is_declared()));
-        if let Some(list) = self.known.setting("COMPOSE_PROFILES").filter(|_| self.options.profile.is_empty())
+        let is_declared = || reader.with_input(None, compose::declared_name).is_some();
+        let project = self.requested_name().or_else(|| reader.name_of_directory().filter(|_| !is_declared()));
+        if let Some(list) =
+            self.variables.setting("COMPOSE_PROFILES").filter(|_| self.options.profile.is_empty())
         {
-            reading.profiles = reading.of_environment(project.as_deref(), &list);
+            reader.profiles = reader.profiles_from_env(project.as_deref(), &list);
         }
-        reading.finish(project.as_deref(), self.options)
+        reader.finish(project.as_deref(), self.options)
     }
 
-    fn wanted(&self) -> Option<String> {
-        self.options.project.clone().or_else(|| self.known.setting("COMPOSE_PROJECT_NAME"))
+    fn requested_name(&self) -> Option<String> {
+        self.options.project.clone().or_else(|| self.variables.setting("COMPOSE_PROJECT_NAME"))
     }
 
-    fn reading(&self) -> Reading<'_> {
-        let (origin, directory) = (self.known.origin, self.directory.as_path());
-        let texts = Texts { origin, directory, read: RefCell::default(), failure: RefCell::default() };
-        Reading { files: &self.files, texts, known: &self.known, profiles: self.options.profile.clone() }
+    fn reader(&self) -> ProjectReader<'_> {
+        let (origin, directory) = (self.variables.origin, self.directory.as_path());
+        let texts =
+            ReferencedFiles { origin, directory, read: RefCell::default(), failure: RefCell::default() };
+        ProjectReader {
+            files: &self.files,
+            texts,
+            variables: &self.variables,
+            profiles: self.options.profile.clone(),
+        }
     }
 }
 
 /// The files of `--file`, else those of `COMPOSE_FILE`, else the default ones.
-fn compose_files(start: &Path, args: &Options, known: &Known<'_>) -> Result<Vec<PathBuf>, Error> {
+fn compose_files(start: &Path, args: &Options, variables: &Variables<'_>) -> Result<Vec<PathBuf>, Error> {
     if !args.files.is_empty() {
         return Ok(args.files.clone());
     }
-    let Some(list) = known.setting("COMPOSE_FILE") else { return found(known.origin, start) };
-    let separator = known.setting("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".to_owned());
+    let Some(list) = variables.setting("COMPOSE_FILE") else {
+        return find_default_files(variables.origin, start);
+    };
+    let separator = variables.setting("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".to_owned());
     let base = start.strip_prefix(".").unwrap_or(start);
     Ok(list.split(&separator).map(|it| base.join(it)).collect())
 }
 
-/// The Compose file of a directory or of one above it, with its override file. A checkout's parents are not searched.
-fn found(origin: &Origin, start: &Path) -> Result<Vec<PathBuf>, Error> {
-    let here = std::path::absolute(start).map_err(|error| Error::new(Kind::Failed, error.to_string()))?;
+/// Finds the Compose file and its override file in `start` or an ancestor. A checkout's parents are not searched.
+fn find_default_files(origin: &Origin, start: &Path) -> Result<Vec<PathBuf>, Error> {
+    let absolute_start =
+        std::path::absolute(start).map_err(|error| Error::new(Kind::Failed, error.to_string()))?;
     let mut prefix = start.strip_prefix(".").unwrap_or(start).to_owned();
-    for directory in here.ancestors() {
+    for directory in absolute_start.ancestors() {
         let existing = |name: &&&str| origin.has_file(&directory.join(**name));
         if let Some(name) = NAMES.iter().find(existing) {
-            let over = OVERRIDES.iter().find(existing);
-            return Ok([name].into_iter().chain(over).map(|name| prefix.join(name)).collect());
+            let override_file = OVERRIDES.iter().find(existing);
+            return Ok([name].into_iter().chain(override_file).map(|name| prefix.join(name)).collect());
         }
         if let Origin::Checkout(_) = origin {
             return Err(Error::new(
                 Kind::NotFound,
-                format!("no {} found in /{}", NAMES[0], origin.shown(start)),
+                format!("no {} found in /{}", NAMES[0], origin.display_path(start)),
             ));
         }
         prefix.push("..");
@@ -135,41 +147,41 @@ fn found(origin: &Origin, start: &Path) -> Result<Vec<PathBuf>, Error> {
         .hint("Specify the Compose file with --file."))
 }
 
-/// Paths that Compose files name are meant from here.
+/// The project directory, against which paths in Compose files are resolved.
 fn directory_of(paths: &[PathBuf]) -> PathBuf {
     let first = paths.first().filter(|path| path.as_os_str() != "-").and_then(|path| path.parent());
     first.filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned()
 }
 
-fn text_of(origin: &Origin, path: &Path) -> Result<TextFile, Error> {
-    let name = if path.as_os_str() == "-" { "stdin".to_owned() } else { origin.shown(path) };
+fn read_compose_file(origin: &Origin, path: &Path) -> Result<TextFile, Error> {
+    let name = if path.as_os_str() == "-" { "stdin".to_owned() } else { origin.display_path(path) };
     let limit = compose::MAX_TEXT as u64;
     let bytes = match path.as_os_str() == "-" {
-        true => taken(std::io::stdin().lock(), "standard input", limit)?,
-        false => content(origin, path, &name, limit)?,
+        true => read_limited(std::io::stdin().lock(), "standard input", limit)?,
+        false => read_file(origin, path, &name, limit)?,
     };
     Ok(TextFile { text: decode(&bytes, &name)?, name })
 }
 
-fn content(origin: &Origin, path: &Path, what: &str, limit: u64) -> Result<Vec<u8>, Error> {
-    let file = origin.open(path).map_err(|error| unreadable(what, &error))?;
-    taken(file, what, limit)
+fn read_file(origin: &Origin, path: &Path, label: &str, limit: u64) -> Result<Vec<u8>, Error> {
+    let file = origin.open(path).map_err(|error| read_error(label, &error))?;
+    read_limited(file, label, limit)
 }
 
-fn taken(source: impl Read, what: &str, limit: u64) -> Result<Vec<u8>, Error> {
+fn read_limited(source: impl Read, label: &str, limit: u64) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
-    source.take(limit + 1).read_to_end(&mut bytes).map_err(|error| unreadable(what, &error))?;
+    source.take(limit + 1).read_to_end(&mut bytes).map_err(|error| read_error(label, &error))?;
     if bytes.len() as u64 > limit {
-        let text = format!("{what} exceeds {} KiB", limit >> 10);
+        let text = format!("{label} exceeds {} KiB", limit >> 10);
         return Err(Error::new(Kind::Content, text));
     }
     Ok(bytes)
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark. Comment lines may be in a legacy encoding.
-pub(crate) fn decode(bytes: &[u8], what: &str) -> Result<String, Error> {
+pub(crate) fn decode(bytes: &[u8], label: &str) -> Result<String, Error> {
     let invalid =
-        |cause: String| Error::new(Kind::Content, format!("{what}:{cause}; save the file as UTF-8"));
+        |cause: String| Error::new(Kind::Content, format!("{label}:{cause}; save the file as UTF-8"));
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks();
         let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
@@ -187,32 +199,32 @@ pub(crate) fn decode(bytes: &[u8], what: &str) -> Result<String, Error> {
     }
 }
 
-fn unreadable(what: &str, error: &std::io::Error) -> Error {
+fn read_error(label: &str, error: &std::io::Error) -> Error {
     let kind = match error.kind() {
         std::io::ErrorKind::NotFound => Kind::NotFound,
         _ => Kind::Failed,
     };
-    Error::new(kind, format!("cannot read {what}: {error}"))
+    Error::new(kind, format!("cannot read {label}: {error}"))
 }
 
-/// Values of variables: of this process, then those of `.env` or of the files that were named instead.
-struct Known<'a> {
+/// Variable values from the process environment, then from `.env` or the env files that replace it.
+struct Variables<'a> {
     origin: &'a Origin,
     stored: BTreeMap<String, String>,
     from_files: BTreeMap<String, String>,
-    /// What was asked for, which is what is sent.
-    asked: RefCell<BTreeSet<String>>,
+    /// Names that were looked up. Only these are sent.
+    used: RefCell<BTreeSet<String>>,
 }
 
-impl Known<'_> {
+impl Variables<'_> {
     /// Adds the variables of the env files. Those already known keep their values.
     fn load(&mut self, args: &Options, directory: &Path) -> Result<(), Error> {
         let mut values = BTreeMap::new();
         for path in env_files(self.origin, args, directory) {
             let env = compose::Fallback(self.origin, &self.from_files);
-            dotenv::parse_into(&read_text(self.origin, &path)?, dotenv::Format::Usual, &env, &mut values)
+            dotenv::parse_into(&read_text(self.origin, &path)?, dotenv::Format::Standard, &env, &mut values)
                 .map_err(|error| {
-                    Error::new(Kind::Content, format!("{}: {error}", self.origin.shown(&path)))
+                    Error::new(Kind::Content, format!("{}: {error}", self.origin.display_path(&path)))
                 })?;
         }
         values.append(&mut self.from_files);
@@ -229,9 +241,9 @@ impl Known<'_> {
     }
 }
 
-impl Lookup for Known<'_> {
+impl Lookup for Variables<'_> {
     fn get(&self, name: &str) -> Option<String> {
-        self.asked.borrow_mut().insert(name.to_owned());
+        self.used.borrow_mut().insert(name.to_owned());
         self.stored.get(name).cloned().or_else(|| self.peek(name))
     }
 }
@@ -257,21 +269,21 @@ fn env_files(origin: &Origin, args: &Options, directory: &Path) -> Vec<PathBuf> 
 }
 
 fn read_text(origin: &Origin, path: &Path) -> Result<String, Error> {
-    let name = origin.shown(path);
-    decode(&content(origin, path, &name, compose::MAX_TEXT as u64)?, &name)
+    let name = origin.display_path(path);
+    decode(&read_file(origin, path, &name, compose::MAX_TEXT as u64)?, &name)
 }
 
-/// Text files that Compose files name, read when the loader asks for them.
-struct Texts<'a> {
+/// Text files referenced by the Compose files, read on demand.
+struct ReferencedFiles<'a> {
     origin: &'a Origin,
     directory: &'a Path,
-    /// What has been read, which is what is sent.
+    /// Files read so far. Only these are sent.
     read: RefCell<BTreeMap<String, String>>,
     /// Why a file that exists could not be read.
     failure: RefCell<Option<Error>>,
 }
 
-impl Texts<'_> {
+impl ReferencedFiles<'_> {
     /// Resolves a path against the project directory, or against the home directory after `~/`.
     fn path(&self, text: &str) -> PathBuf {
         self.origin
@@ -282,66 +294,72 @@ impl Texts<'_> {
     }
 }
 
-impl Lookup for Texts<'_> {
+impl Lookup for ReferencedFiles<'_> {
     fn get(&self, name: &str) -> Option<String> {
         let mut read = self.read.borrow_mut();
         if !read.contains_key(name) {
             let path = Some(self.path(name)).filter(|path| self.origin.has_file(path))?;
             let text =
-                read_text(self.origin, &path).map_err(|failure| self.failure.replace(Some(failure))).ok()?;
+                read_text(self.origin, &path).map_err(|error| self.failure.replace(Some(error))).ok()?;
             read.insert(name.to_owned(), text);
         }
         read.get(name).cloned()
     }
 }
 
-/// Compose files while what they ask for is gathered.
-struct Reading<'a> {
+/// Collects the variables and files that the Compose files reference.
+struct ProjectReader<'a> {
     files: &'a [TextFile],
-    texts: Texts<'a>,
-    known: &'a Known<'a>,
+    texts: ReferencedFiles<'a>,
+    variables: &'a Variables<'a>,
     profiles: Vec<String>,
 }
 
-impl Reading<'_> {
+impl ProjectReader<'_> {
     fn finish(&self, project: Option<&str>, args: &Options) -> Result<Sources, Error> {
         let mut deploy =
             Deploy { files: self.files.to_vec(), profiles: self.profiles.clone(), ..Deploy::default() };
-        let references = self.with(project, compose::references);
-        if let Some(failure) = self.texts.failure.take() {
-            return Err(failure);
+        let references = self.with_input(project, compose::references);
+        if let Some(error) = self.texts.failure.take() {
+            return Err(error);
         }
         for reference in references? {
             self.add(&reference, &mut deploy)?;
         }
-        // Files with variables use variables in turn, so only now all are known.
-        let read = self.with(project, compose::parse)?;
+        // Env files can reference variables too, so the full set is only known after this pass.
+        let parsed = self.with_input(project, compose::parse)?;
         deploy.env_files = self.texts.read.take();
-        let of_secrets = read.secrets.into_iter().filter_map(|secret| match secret.source {
+        let secret_variables = parsed.secrets.into_iter().filter_map(|secret| match secret.source {
             SecretSource::Variable(name) => Some(name),
             SecretSource::File(_) | SecretSource::Stored(_) => None,
         });
-        let mut names = self.known.asked.borrow().clone();
-        names.extend(of_secrets);
-        let builds = self.builds(&read.services, args);
+        let mut names = self.variables.used.borrow().clone();
+        names.extend(secret_variables);
+        let builds = self.builds(&parsed.services, args);
         for source in builds.values().flat_map(|it| it.secrets.values()) {
             match source {
                 SecretSource::Variable(name) => drop(names.insert(name.clone())),
                 SecretSource::File(path) => {
-                    let bytes = content(self.texts.origin, &self.texts.path(path), path, MAX_CONTENT)?;
+                    let bytes = read_file(self.texts.origin, &self.texts.path(path), path, MAX_CONTENT)?;
                     deploy.secret_files.insert(path.clone(), STANDARD.encode(bytes));
                 }
                 SecretSource::Stored(_) => {}
             }
         }
         deploy.variables =
-            names.into_iter().filter_map(|name| Some((name.clone(), self.known.peek(&name)?))).collect();
-        let mounts = read.services.iter().flat_map(|service| &service.spec.container.mounts);
+            names.into_iter().filter_map(|name| Some((name.clone(), self.variables.peek(&name)?))).collect();
+        let mounts = parsed.services.iter().flat_map(|service| &service.spec.container.mounts);
         let binds = mounts
             .filter_map(|mount| mount.bind_subpath())
             .map(model::service::bind::relative_path)
             .collect();
-        Ok(Sources { project: read.name, deploy, directory: self.texts.directory.to_owned(), binds, builds })
+        Ok(Sources {
+            project: parsed.name,
+            deploy,
+            directory: self.texts.directory.to_owned(),
+            binds,
+            builds,
+        })
     }
 
     /// The services to build. One that names an image is pulled if its source is not on this machine.
@@ -351,18 +369,22 @@ impl Reading<'_> {
             crate::build_context::dockerfile(origin, self.texts.directory, it)
                 .is_none_or(|path| origin.exists(&path))
         };
-        let wanted = |it: &compose::Build| {
-            it.is_wanted(args.build, args.no_build) && (!it.has_image || args.build || has_source(it))
+        let should_build = |it: &compose::Build| {
+            it.should_build(args.build, args.no_build) && (!it.has_image || args.build || has_source(it))
         };
-        services.iter().filter_map(|it| Some((it.name.clone(), it.build.clone().filter(wanted)?))).collect()
+        services
+            .iter()
+            .filter_map(|it| Some((it.name.clone(), it.build.clone().filter(should_build)?)))
+            .collect()
     }
 
-    /// The environment names profiles for many projects at once: those that this one does not have are told and left out.
-    fn of_environment(&self, project: Option<&str>, list: &str) -> Vec<String> {
-        let there = self.with(project, compose::profiles);
+    /// Filters `COMPOSE_PROFILES`, which is shared by many projects. Profiles that this project lacks are dropped with
+    /// a warning.
+    fn profiles_from_env(&self, project: Option<&str>, list: &str) -> Vec<String> {
+        let declared = self.with_input(project, compose::profiles);
         let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
         let (known, unknown): (Vec<&str>, Vec<&str>) =
-            names.partition(|name| *name == "*" || there.contains(*name));
+            names.partition(|name| *name == "*" || declared.contains(*name));
         for name in unknown {
             self.texts.origin.warn(&format!("COMPOSE_PROFILES: no service has the profile {name}"));
         }
@@ -374,12 +396,12 @@ impl Reading<'_> {
         compose::project_name(directory.file_name()?.to_str()?)
     }
 
-    fn with<T>(&self, project: Option<&str>, then: impl FnOnce(&Input<'_>) -> T) -> T {
+    fn with_input<T>(&self, project: Option<&str>, callback: impl FnOnce(&Input<'_>) -> T) -> T {
         let files: Vec<SourceFile<'_>> =
             self.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
-        then(&Input {
+        callback(&Input {
             files: &files,
-            env: self.known,
+            env: self.variables,
             profiles: &self.profiles,
             project,
             env_files: &self.texts,
@@ -392,15 +414,15 @@ impl Reading<'_> {
             ReferenceKind::EnvFile => compose::MAX_TEXT as u64,
             ReferenceKind::Secret | ReferenceKind::Config => MAX_CONTENT,
         };
-        let what = self.texts.origin.shown(&path);
+        let label = self.texts.origin.display_path(&path);
         if !reference.required && !self.texts.origin.exists(&path) {
             return Ok(());
         }
-        let bytes = content(self.texts.origin, &path, &what, limit)
-            .map_err(|failure| failure.at(&reference.named_at))?;
+        let bytes = read_file(self.texts.origin, &path, &label, limit)
+            .map_err(|error| error.at(&reference.location))?;
         let key = reference.path.clone();
         match reference.kind {
-            ReferenceKind::EnvFile => drop(self.texts.read.borrow_mut().insert(key, decode(&bytes, &what)?)),
+            ReferenceKind::EnvFile => drop(self.texts.read.borrow_mut().insert(key, decode(&bytes, &label)?)),
             ReferenceKind::Secret => drop(deploy.secret_files.insert(key, STANDARD.encode(bytes))),
             ReferenceKind::Config => drop(deploy.config_files.insert(key, STANDARD.encode(bytes))),
         }

@@ -39,7 +39,7 @@ pub struct Options {
     pub no_build: bool,
 }
 
-/// What kind of error it is.
+/// The category of an `Error`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// An option is invalid.
@@ -52,12 +52,10 @@ pub enum Kind {
     Content,
 }
 
-/// Why a project cannot be read. The texts can contain anything that the files do.
+/// An error reading a project. Its messages may contain any text from the files.
 #[derive(Debug)]
 pub struct Error {
-    /// Its kind.
     pub kind: Kind,
-    /// What is wrong.
     pub message: String,
     /// How to fix it on the command line.
     pub hint: Option<String>,
@@ -115,7 +113,8 @@ impl Sources {
         let uploads::Packed { uploads, files, mut blobs } =
             uploads::pack(origin, &self.directory, &self.binds, &excluded)?;
         let mut request = DeployRequest::from(self.deploy);
-        (request.uploads, request.upload_files) = (uploads, files);
+        request.uploads = uploads;
+        request.upload_files = files;
         let mut packer = build_context::Packer::default();
         for (service, build) in self.builds {
             let files = packer.add(origin, &self.directory, &build).map_err(|error| {
@@ -123,7 +122,8 @@ impl Sources {
             })?;
             let inputs = request.build.get_or_insert_default();
             inputs.services.insert(service, files);
-            (inputs.always, inputs.never) = (options.build, options.no_build);
+            inputs.always = options.build;
+            inputs.never = options.no_build;
         }
         blobs.append(&mut packer.blobs);
         Ok((request, blobs))

@@ -1,11 +1,11 @@
-//! Where files come from: the user's machine, or a checkout that nothing may lead out of.
+//! File access for the user's machine, or confined to a Git checkout.
 
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 
-/// The most symbolic links on one path, as in Linux.
+/// Maximum number of symbolic links per path, as in Linux.
 const MAX_LINKS: usize = 40;
 
 /// Where files come from.
@@ -18,23 +18,23 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// Refuses a path that leaves a checkout, by `..` or by a link. It looks at no file outside.
+    /// Rejects a path that escapes a checkout through `..` or a link. Accesses no file outside the checkout.
     pub fn check(&self, path: &Path) -> io::Result<()> {
         let Self::Checkout(root) = self else { return Ok(()) };
         let outside = || io::Error::other("the path leads out of the repository");
         let mut rest = path.strip_prefix(root).map_err(|_| outside())?.to_owned();
-        let (mut at, mut links) = (root.clone(), 0);
+        let (mut current, mut links) = (root.clone(), 0);
         loop {
             let mut parts = rest.components();
             let mut target = PathBuf::new();
             match parts.next() {
                 None => return Ok(()),
                 Some(Component::CurDir) => {}
-                Some(Component::ParentDir) if at != *root => drop(at.pop()),
-                Some(Component::Normal(name)) => match fs::read_link(at.join(name)) {
+                Some(Component::ParentDir) if current != *root => drop(current.pop()),
+                Some(Component::Normal(name)) => match fs::read_link(current.join(name)) {
                     Ok(_) if links == MAX_LINKS => return Err(io::Error::other("too many symbolic links")),
                     Ok(link) => (target, links) = (link, links + 1),
-                    Err(error) if is_no_link(&error) => at.push(name),
+                    Err(error) if is_not_link(&error) => current.push(name),
                     Err(error) => return Err(error),
                 },
                 Some(_) => return Err(outside()),
@@ -43,24 +43,23 @@ impl Origin {
         }
     }
 
-    /// Opens a file.
     pub fn open(&self, path: &Path) -> io::Result<fs::File> {
         self.check(path)?;
         fs::File::open(path)
     }
 
-    /// A path that [`Self::check`] refuses counts as present, so that reading it reports the refusal.
+    /// A path that `check` rejects counts as present, so that reading it reports the error.
     pub(crate) fn exists(&self, path: &Path) -> bool {
         self.check(path).is_err() || path.exists()
     }
 
-    /// The same for anything but a directory.
+    /// Like `exists`, but false for a directory.
     pub(crate) fn has_file(&self, path: &Path) -> bool {
         self.check(path).is_err() || (path.exists() && !path.is_dir())
     }
 
     pub(crate) fn variable(&self, name: &str) -> Option<String> {
-        // Some names make the system's call panic; no variable can have them.
+        // `std::env::var` can panic on these names, and no variable can have them.
         let is_possible = !name.is_empty() && !name.contains(['=', '\0']);
         (is_possible && matches!(self, Self::Local(_))).then(|| std::env::var(name).ok()).flatten()
     }
@@ -73,8 +72,8 @@ impl Origin {
         }
     }
 
-    /// A path as messages and requests name it.
-    pub(crate) fn shown(&self, path: &Path) -> String {
+    /// Formats a path for messages and requests.
+    pub(crate) fn display_path(&self, path: &Path) -> String {
         match self {
             Self::Checkout(root) => path.strip_prefix(root).unwrap_or(path).display().to_string(),
             Self::Local(_) => path.display().to_string(),
@@ -97,7 +96,7 @@ impl Origin {
 }
 
 /// Any other error, such as a path that is too long to examine, could hide a link.
-fn is_no_link(error: &io::Error) -> bool {
+fn is_not_link(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
     matches!(error.kind(), InvalidInput | NotADirectory | NotFound)
 }

@@ -13,11 +13,11 @@ use tar::{Builder, EntryType, Header};
 
 use crate::{Blobs, Error, Kind, Origin};
 
-/// The most files of one mount source.
+/// Maximum number of files per mount source.
 const MAX_FILES: u64 = 100_000;
-/// The most bytes of file names in a request.
+/// Maximum total size of file names in a request, in bytes.
 const MAX_LISTED: usize = 6 << 20;
-/// A directory that has nothing else counts as empty.
+/// A directory that contains only these files counts as empty.
 const PLACEHOLDERS: [&str; 4] = [".gitkeep", ".keep", ".gitignore", ".DS_Store"];
 
 /// The sources of a project's relative bind mounts, by path.
@@ -111,14 +111,14 @@ impl Packer<'_> {
             return self.archive.append_data(&mut marker, name, io::empty());
         }
         let path = self.directory.join(relative);
-        let at = |error: io::Error| io::Error::new(error.kind(), format!("{relative}: {error}"));
+        let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{relative}: {error}"));
         // Docker follows links on the way to a mount source, and leaves those inside it alone.
         let followed = self.sources.iter().any(|it| Path::new(it).starts_with(relative));
         let meta = match followed {
             true => self.origin.check(&path).and_then(|()| path.metadata()),
             false => path.symlink_metadata(),
         };
-        let meta = meta.map_err(at)?;
+        let meta = meta.map_err(with_path)?;
         // Leaves room for this entry's headers and the end of the archive.
         if self.archive.get_ref().len() as u64 + meta.len() + (16 << 10) > MAX_UPLOAD as u64
             || self.upload.files >= MAX_FILES
@@ -134,7 +134,7 @@ impl Packer<'_> {
                 name,
                 io::empty(),
             )?;
-            let mut children = children(&path).map_err(at)?;
+            let mut children = children(&path).map_err(with_path)?;
             if self.sources.contains(relative)
                 && children.iter().all(|it| PLACEHOLDERS.contains(&it.as_str()))
             {
@@ -149,10 +149,10 @@ impl Packer<'_> {
             self.archive.append_link(
                 &mut header(self.origin, &meta, EntryType::Symlink, 0),
                 name,
-                fs::read_link(&path).map_err(at)?,
+                fs::read_link(&path).map_err(with_path)?,
             )?;
         } else if meta.is_file() {
-            let content = fs::read(&path).map_err(at)?;
+            let content = fs::read(&path).map_err(with_path)?;
             self.upload.text_file = name == "root" && !content.is_empty() && !content.contains(&0);
             self.upload.size_bytes += content.len() as u64;
             self.archive.append_data(
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn only_existing_content_is_packed_and_times_do_not_count() {
+    fn packs_only_existing_content_and_ignores_mtime() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         fs::create_dir(root.join("data")).unwrap();

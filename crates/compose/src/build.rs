@@ -6,10 +6,10 @@ use host_proto::Secret;
 use host_proto::task::{Recipe, is_remote};
 use model::service::{HostAddress, ImageRef, is_registry};
 
-use super::keys::Said;
+use super::keys::KeyPolicy;
 use super::problem::Problems;
 use super::service::{Context, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{SecretSource, environment, files, networks};
 
 const KEYS: [&str; 15] = [
@@ -29,34 +29,34 @@ const KEYS: [&str; 15] = [
     "additional_contexts",
     "tags",
 ];
-const IGNORED: &[(&str, Said)] = &[
-    ("ssh", Said::Harmless("ignored: builders have no SSH agent; pass a token under secrets:")),
-    ("privileged", Said::Harmless("ignored: builds run unprivileged")),
-    ("entitlements", Said::Harmless("ignored: builds run unprivileged")),
-    ("cache_to", Said::Harmless("ignored: the cache stays on the builder")),
-    ("no_cache_filter", Said::Harmless("ignored; use no_cache")),
-    ("shm_size", Said::Harmless("ignored: builds use the engine's default")),
-    ("ulimits", Said::Harmless("ignored: builds use the engine's default")),
-    ("provenance", Said::Harmless("ignored: images have no attestations")),
-    ("sbom", Said::Harmless("ignored: images have no attestations")),
-    ("isolation", Said::Fine),
-    ("tags", Said::Fine),
+const IGNORED: &[(&str, KeyPolicy)] = &[
+    ("ssh", KeyPolicy::Warn("ignored: builders have no SSH agent; pass a token under secrets:")),
+    ("privileged", KeyPolicy::Warn("ignored: builds run unprivileged")),
+    ("entitlements", KeyPolicy::Warn("ignored: builds run unprivileged")),
+    ("cache_to", KeyPolicy::Warn("ignored: the cache stays on the builder")),
+    ("no_cache_filter", KeyPolicy::Warn("ignored; use no_cache")),
+    ("shm_size", KeyPolicy::Warn("ignored: builds use the engine's default")),
+    ("ulimits", KeyPolicy::Warn("ignored: builds use the engine's default")),
+    ("provenance", KeyPolicy::Warn("ignored: images have no attestations")),
+    ("sbom", KeyPolicy::Warn("ignored: images have no attestations")),
+    ("isolation", KeyPolicy::Ignore),
+    ("tags", KeyPolicy::Ignore),
 ];
 
 /// How a service's image is built.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Build {
-    /// A path from the project directory, or a URL.
+    /// A path relative to the project directory, or a URL.
     pub context: String,
     /// Further contexts by name, each a path or a URL.
     pub additional_contexts: BTreeMap<String, String>,
-    /// The Dockerfile's path from the context.
+    /// The Dockerfile's path relative to the context.
     pub dockerfile: Option<String>,
     /// The Dockerfile's text.
     pub dockerfile_inline: Option<String>,
     /// The options that do not depend on files.
     pub recipe: Recipe,
-    /// The platforms that it may be built for, if it lists several.
+    /// Candidate platforms, if the service lists several.
     pub platforms: Vec<String>,
     /// Build secrets by id.
     pub secrets: BTreeMap<String, SecretSource>,
@@ -66,7 +66,8 @@ pub struct Build {
     pub pull: bool,
     /// The service also names an image, which can be pulled instead.
     pub has_image: bool,
-    /// It is built by default: it has no image, `pull_policy: build`, or a bare image name that no registry has.
+    /// Whether the service is built by default: it has no image, `pull_policy: build`, or a bare image name that no
+    /// registry has.
     pub by_default: bool,
 }
 
@@ -76,8 +77,8 @@ impl Build {
         std::iter::once(&self.context).chain(self.additional_contexts.values()).filter(|it| !is_remote(it))
     }
 
-    /// Whether it is built, given `--build` and `--no-build`.
-    pub fn is_wanted(&self, always: bool, never: bool) -> bool {
+    /// Whether to build the service, given `--build` and `--no-build`.
+    pub fn should_build(&self, always: bool, never: bool) -> bool {
         !self.has_image || (!never && (always || self.by_default))
     }
 }
@@ -92,7 +93,7 @@ pub struct Builder {
 }
 
 /// Reads `x-muster.build`.
-pub(super) fn builder(at: Option<At>, problems: &mut Problems<'_>) -> Builder {
+pub(super) fn builder(at: Option<Cursor>, problems: &mut Problems<'_>) -> Builder {
     let Some(at) = at else { return Builder::default() };
     at.check_keys(&["host", "registry"], problems);
     let mut text = |key| at.get(key).filter(|it| !it.is_off()).and_then(|it| it.text(problems));
@@ -104,7 +105,7 @@ pub(super) fn builder(at: Option<At>, problems: &mut Problems<'_>) -> Builder {
     if let Some(prefix) = registry.as_ref().filter(|it| !is_valid(it)) {
         problems.error(
             &at,
-            format!("invalid registry {}; write one like registry.example.com/team", shown(prefix)),
+            format!("invalid registry {}; write one like registry.example.com/team", quoted(prefix)),
         );
     }
     Builder { host, registry }
@@ -112,8 +113,8 @@ pub(super) fn builder(at: Option<At>, problems: &mut Problems<'_>) -> Builder {
 
 /// Reads the `build:` of a service, if it has one. `secrets` is the top-level section.
 pub(super) fn read(
-    service: &At,
-    secrets: Option<&At>,
+    service: &Cursor,
+    secrets: Option<&Cursor>,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<Build> {
@@ -169,13 +170,13 @@ pub(super) fn read(
     Some(build)
 }
 
-fn location(at: &At, problems: &mut Problems<'_>) -> Option<String> {
+fn location(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
     let text = at.text(problems)?;
     if is_remote(&text) { Some(text) } else { at.file_path(problems) }
 }
 
 /// A name without a value takes the variable of that name, if it is set.
-fn args(at: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> BTreeMap<String, Secret> {
+fn args(at: &Cursor, context: &Context<'_>, problems: &mut Problems<'_>) -> BTreeMap<String, Secret> {
     let pairs = environment::pairs(at, problems).into_iter().filter(|(name, ..)| !name.is_empty());
     let valued = pairs.filter_map(|(name, value, item)| {
         let value = value.or_else(|| context.variable(&name, &item, problems))?;
@@ -185,8 +186,8 @@ fn args(at: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> BTreeMap
 }
 
 fn build_secrets(
-    at: &At,
-    declared: Option<&At>,
+    at: &Cursor,
+    declared: Option<&Cursor>,
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, SecretSource> {
     let mut secrets = BTreeMap::new();
@@ -195,7 +196,7 @@ fn build_secrets(
         let Some(name) = source.and_then(|it| it.text(problems)) else { continue };
         let Some(definition) = declared.and_then(|it| it.get(&name)) else {
             problems
-                .error(&item, format!("{} is undefined; declare it in the top-level secrets", shown(&name)));
+                .error(&item, format!("{} is undefined; declare it in the top-level secrets", quoted(&name)));
             continue;
         };
         let id = item.get("target").and_then(|it| it.text(problems)).unwrap_or_else(|| name.clone());
@@ -204,7 +205,7 @@ fn build_secrets(
     secrets
 }
 
-fn cache_from(at: &At, problems: &mut Problems<'_>) -> Vec<String> {
+fn cache_from(at: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
     let mut images = Vec::new();
     for item in at.one_or_many(problems) {
         let Some(text) = item.text(problems) else { continue };
@@ -216,7 +217,7 @@ fn cache_from(at: &At, problems: &mut Problems<'_>) -> Vec<String> {
     images
 }
 
-fn extra_hosts(at: &At, problems: &mut Problems<'_>) -> Vec<String> {
+fn extra_hosts(at: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
     let hosts = networks::extra_hosts(at, problems).into_iter().map(|host| match host.address {
         HostAddress::Ip(ip) => format!("{}:{ip}", host.name),
         HostAddress::Gateway => format!("{}:host-gateway", host.name),
@@ -224,7 +225,7 @@ fn extra_hosts(at: &At, problems: &mut Problems<'_>) -> Vec<String> {
     hosts.collect()
 }
 
-fn additional_contexts(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
+fn additional_contexts(at: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
     let mut contexts = BTreeMap::new();
     for (name, value, item) in environment::pairs(at, problems) {
         match value.unwrap_or_default() {

@@ -6,7 +6,7 @@ use model::service::canary::{Approval, CanarySpec, LowTraffic, MAX_SOAK, MAX_STA
 
 use super::jobs::choice;
 use super::problem::Problems;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 
 const KEYS: [&str; 8] = [
     "stages",
@@ -19,7 +19,7 @@ const KEYS: [&str; 8] = [
     "sticky",
 ];
 
-pub(super) fn read(service: &At, problems: &mut Problems<'_>) -> Option<CanarySpec> {
+pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> Option<CanarySpec> {
     let at = service.get("x-muster")?.get("canary").filter(|it| !it.is_null())?;
     let mut spec = CanarySpec::default();
     if !at.is_map() {
@@ -52,7 +52,7 @@ pub(super) fn read(service: &At, problems: &mut Problems<'_>) -> Option<CanarySp
 }
 
 /// `[5, 25]`, `[5%, 25%]` or `5,25`. A final 100, as in a fleet's rollout, is implied.
-fn stages(at: &At, problems: &mut Problems<'_>) -> Option<Vec<u8>> {
+fn stages(at: &Cursor, problems: &mut Problems<'_>) -> Option<Vec<u8>> {
     let texts: Vec<_> = at.one_or_many(problems).iter().map(|it| it.text(problems)).collect::<Option<_>>()?;
     let parts = texts.iter().flat_map(|it| it.split(','));
     let mut stages: Vec<u8> = parts.map(|it| it.trim_matches([' ', '%']).parse().unwrap_or(0)).collect();
@@ -67,17 +67,17 @@ fn stages(at: &At, problems: &mut Problems<'_>) -> Option<Vec<u8>> {
     Some(stages)
 }
 
-/// In hundredths. The sign is required, because 0.05 could mean 5%.
-fn percentage(at: &At, most: u32, problems: &mut Problems<'_>) -> Option<u32> {
+/// Parses a percentage in hundredths. The `%` sign is required, because 0.05 could mean 5%.
+fn percentage(at: &Cursor, max: u32, problems: &mut Problems<'_>) -> Option<u32> {
     let text = at.text(problems)?;
     let number = text.strip_suffix('%').map(str::trim).filter(|it| !it.is_empty());
     let parts = number.map(|it| it.split_once('.').unwrap_or((it, ""))).filter(|(_, it)| it.len() <= 2);
     let value = parts
         .and_then(|(whole, rest)| format!("{whole}{rest:0<2}").parse().ok())
-        .filter(|it| *it <= most * 100);
+        .filter(|it| *it <= max * 100);
     if value.is_none() {
         problems
-            .error(at, format!("invalid percentage {}; use one such as 0.5%, up to {most}%", shown(&text)));
+            .error(at, format!("invalid percentage {}; use one such as 0.5%, up to {max}%", quoted(&text)));
     }
     value
 }

@@ -1,49 +1,50 @@
-//! What only the whole shows: names that lead nowhere, circles, ports that collide, and limits that contradict each other.
+//! Project-wide validation: undefined references, dependency cycles, port conflicts and contradictory limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::service::{Condition, Mount, MountSource, NetworkSpec, Port, Shared, VolumeSpec, bind};
+use model::service::{Condition, Mount, MountSource, NetworkSpec, Port, SharedResources, VolumeSpec, bind};
 
 use super::networks::{self, DEFAULT};
 use super::problem::Problems;
-use super::service::{Draft, Read, Use, UseKind};
-use super::walk::{At, shown};
+use super::service::{Draft, ParsedService, Use, UseKind};
+use super::walk::{Cursor, quoted};
 use super::{Config, Project, Secret, Service};
 
-/// What a project has under its names. A value that could not be read is still known.
+/// A project's top-level declarations by name. An invalid definition still counts as declared.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct Declarations {
     pub(super) networks: BTreeMap<String, NetworkSpec>,
     pub(super) volumes: BTreeMap<String, VolumeSpec>,
     pub(super) secrets: BTreeMap<String, Option<Secret>>,
     pub(super) configs: BTreeMap<String, Option<Config>>,
 }
 
-/// Checks a project across its services and keeps what they use. Services whose profiles are off have no [`Read`].
+/// Validates a project across its services and drops unused declarations. Services disabled by their profiles are
+/// `None`.
 pub(super) fn project(
     name: String,
-    services: BTreeMap<String, Option<Read>>,
-    mut known: Known,
+    services: BTreeMap<String, Option<ParsedService>>,
+    mut known: Declarations,
     problems: &mut Problems<'_>,
 ) -> Option<Project> {
     let names: BTreeMap<&str, bool> =
         services.iter().map(|(name, read)| (name.as_str(), read.is_some())).collect();
-    let on: Vec<&Read> = services.values().flatten().collect();
+    let enabled: Vec<&ParsedService> = services.values().flatten().collect();
     let mut used = Used::default();
-    for used_by in on.iter().flat_map(|read| &read.uses) {
+    for used_by in enabled.iter().flat_map(|read| &read.uses) {
         used.add(used_by, &known, &names, problems);
     }
-    circles(&on, problems);
-    colliding_ports(&on, problems);
-    conditions(&on, problems);
+    check_cycles(&enabled, problems);
+    check_port_conflicts(&enabled, problems);
+    check_conditions(&enabled, problems);
     let default = NetworkSpec { name: DEFAULT.to_owned(), ..NetworkSpec::default() };
     known.networks.entry(DEFAULT.to_owned()).or_insert(default);
-    fixed_addresses(&on, &known, problems);
+    check_static_addresses(&enabled, &known, problems);
     let mut list = Vec::new();
-    for Read { name, at, mut spec, allow_host_paths, explicit_order, restart_with, .. } in
+    for ParsedService { name, at, mut spec, allow_host_paths, explicit_order, restart_with, .. } in
         services.into_values().flatten()
     {
-        // What is not required and not there is no dependency.
+        // Drop optional dependencies on absent services.
         spec.depends_on.retain(|dependency| used.services.contains(&dependency.service));
         spec.container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
         for mount in &mut spec.container.mounts {
@@ -63,45 +64,53 @@ pub(super) fn project(
             line: at.place.line,
         });
     }
-    let Known { networks, mut volumes, secrets, configs } = known;
+    let Declarations { networks, mut volumes, secrets, configs } = known;
     let data = VolumeSpec { name: bind::DATA_VOLUME.to_owned(), ..VolumeSpec::default() };
     volumes.insert(data.name.clone(), data);
     used.volumes = list.iter().flat_map(|service| service.spec.volumes()).map(str::to_owned).collect();
-    let kept = |names: &BTreeSet<String>, name: &String| names.contains(name);
+    let is_used = |names: &BTreeSet<String>, name: &String| names.contains(name);
     let networks: Vec<_> =
-        networks.into_iter().filter(|(n, _)| kept(&used.networks, n)).map(|(_, v)| v).collect();
+        networks.into_iter().filter(|(n, _)| is_used(&used.networks, n)).map(|(_, v)| v).collect();
     let volumes: Vec<_> =
-        volumes.into_iter().filter(|(n, _)| kept(&used.volumes, n)).map(|(_, v)| v).collect();
+        volumes.into_iter().filter(|(n, _)| is_used(&used.volumes, n)).map(|(_, v)| v).collect();
     for Service { spec, .. } in &mut list {
-        spec.shared = Shared::of(&spec.container, &networks, &volumes);
+        spec.shared = SharedResources::of(&spec.container, &networks, &volumes);
     }
     Some(Project {
         name,
         services: list,
         networks,
         volumes,
-        secrets: secrets.into_iter().filter(|(n, _)| kept(&used.secrets, n)).filter_map(|(_, v)| v).collect(),
-        configs: configs.into_iter().filter(|(n, _)| kept(&used.configs, n)).filter_map(|(_, v)| v).collect(),
+        secrets: secrets
+            .into_iter()
+            .filter(|(n, _)| is_used(&used.secrets, n))
+            .filter_map(|(_, v)| v)
+            .collect(),
+        configs: configs
+            .into_iter()
+            .filter(|(n, _)| is_used(&used.configs, n))
+            .filter_map(|(_, v)| v)
+            .collect(),
         builder: super::Builder::default(),
         warnings: Vec::new(),
     })
 }
 
 /// A named volume that binds a relative path is a relative bind mount.
-fn bind_relative_volume(mount: &mut Mount, known: &Known) {
+fn bind_relative_volume(mount: &mut Mount, known: &Declarations) {
     if let MountSource::Volume { volume, .. } = &mount.source
         && let Some(volume) = known.volumes.get(volume)
         && let Some(path) = super::files::bound_path(volume).filter(|path| !path.starts_with('/'))
     {
         let path = format!("{path}/{}", mount.subpath.as_deref().unwrap_or_default());
         let read_only =
-            volume.options.get("o").is_some_and(|words| words.split(',').any(|word| word == "ro"));
+            volume.options.get("o").is_some_and(|options| options.split(',').any(|option| option == "ro"));
         *mount = Mount::relative(&path, mount.target.clone(), mount.read_only || read_only);
     }
 }
 
-/// A fixed address lies in its network's subnet and belongs to one service.
-fn fixed_addresses(services: &[&Read], known: &Known, problems: &mut Problems<'_>) {
+/// Checks that each static address is in its network's subnet and belongs to one service.
+fn check_static_addresses(services: &[&ParsedService], known: &Declarations, problems: &mut Problems<'_>) {
     let mut owners = BTreeMap::new();
     for read in services {
         for attachment in &read.spec.container.networks {
@@ -112,7 +121,7 @@ fn fixed_addresses(services: &[&Read], known: &Known, problems: &mut Problems<'_
             };
             let problem = match owners.insert((&network.name, address), &read.name) {
                 Some(other) => {
-                    Some(format!("{address} is taken by {}; choose another address", shown(other)))
+                    Some(format!("{address} is taken by {}; choose another address", quoted(other)))
                 }
                 // A subnet that was invalid is not reported again as missing.
                 None if network.subnet.is_none() && problems.has_errors() => None,
@@ -140,7 +149,7 @@ impl Used {
     fn add(
         &mut self,
         used: &Use,
-        known: &Known,
+        known: &Declarations,
         services: &BTreeMap<&str, bool>,
         problems: &mut Problems<'_>,
     ) {
@@ -162,12 +171,12 @@ impl Used {
                             at,
                             format!(
                                 "the service {} is disabled by its profiles; enable one with --profile",
-                                shown(name)
+                                quoted(name)
                             ),
                         );
                     }
                     None if *is_required => {
-                        problems.error(at, format!("undefined service {}", shown(name)));
+                        problems.error(at, format!("undefined service {}", quoted(name)));
                     }
                     Some(false) | None => {}
                 }
@@ -178,35 +187,37 @@ impl Used {
             into.insert(name.clone());
         } else {
             problems
-                .error(at, format!("{} is undefined; declare it in the top-level {section}", shown(name)));
+                .error(at, format!("{} is undefined; declare it in the top-level {section}", quoted(name)));
         }
     }
 }
 
-/// Dependencies that come back to where they began. What depends on nothing is taken away until nothing changes; what is
-/// left is in a circle or waits for one.
-fn circles(services: &[&Read], problems: &mut Problems<'_>) {
-    let mut left: BTreeMap<&str, &&Read> = services.iter().map(|read| (read.name.as_str(), read)).collect();
+/// Reports a dependency cycle. Repeatedly removes services without dependencies; the rest are in a cycle or depend on
+/// one.
+fn check_cycles(services: &[&ParsedService], problems: &mut Problems<'_>) {
+    let mut remaining: BTreeMap<&str, &&ParsedService> =
+        services.iter().map(|read| (read.name.as_str(), read)).collect();
     loop {
-        let waits = |read: &Read| {
-            read.spec.depends_on.iter().any(|dependency| left.contains_key(dependency.service.as_str()))
+        let is_blocked = |read: &ParsedService| {
+            read.spec.depends_on.iter().any(|dependency| remaining.contains_key(dependency.service.as_str()))
         };
-        let free: Vec<&str> = left.iter().filter(|(_, read)| !waits(read)).map(|(name, _)| *name).collect();
+        let free: Vec<&str> =
+            remaining.iter().filter(|(_, read)| !is_blocked(read)).map(|(name, _)| *name).collect();
         if free.is_empty() {
             break;
         }
         for name in free {
-            left.remove(name);
+            remaining.remove(name);
         }
     }
-    let Some(first) = left.keys().next().copied() else { return };
+    let Some(first) = remaining.keys().next().copied() else { return };
     let (mut chain, mut current) = (vec![first], first);
-    while let Some(next) = left.get(current).and_then(|read| {
+    while let Some(next) = remaining.get(current).and_then(|read| {
         read.spec
             .depends_on
             .iter()
             .map(|dependency| dependency.service.as_str())
-            .find(|name| left.contains_key(name))
+            .find(|name| remaining.contains_key(name))
     }) {
         chain.push(next);
         if let Some(start) = chain[..chain.len() - 1].iter().position(|name| *name == next) {
@@ -215,27 +226,32 @@ fn circles(services: &[&Read], problems: &mut Problems<'_>) {
         }
         current = next;
     }
-    let place = left.get(chain[0]).map(|read| read.at.get("depends_on").unwrap_or_else(|| read.at.clone()));
+    let place =
+        remaining.get(chain[0]).map(|read| read.at.get("depends_on").unwrap_or_else(|| read.at.clone()));
     if let Some(at) = place {
         problems.error(&at, format!("dependency cycle: {}", chain.join(", ")));
     }
 }
 
-/// One port of one host leads to one service. Services that are held to different hosts cannot collide.
-fn colliding_ports(services: &[&Read], problems: &mut Problems<'_>) {
-    let mut by_port: BTreeMap<u16, Vec<(&Read, &Port)>> = BTreeMap::new();
+/// Checks that each host port belongs to one service. Services pinned to different hosts cannot conflict.
+fn check_port_conflicts(services: &[&ParsedService], problems: &mut Problems<'_>) {
+    let mut by_port: BTreeMap<u16, Vec<(&ParsedService, &Port)>> = BTreeMap::new();
     for read in services {
         for (port, at) in read.ports.iter().filter(|(port, _)| port.host != 0) {
             let others = by_port.entry(port.host).or_default();
-            let hosts = |other: &Read| (other.spec.placement.host.clone(), read.spec.placement.host.clone());
-            let collides = |(other, taken): &&(&Read, &Port)| {
-                let are_apart = matches!(hosts(other), (Some(a), Some(b)) if a != b);
-                taken.collides(port) && !are_apart
+            let hosts =
+                |other: &ParsedService| (other.spec.placement.host.clone(), read.spec.placement.host.clone());
+            let collides = |(other, taken): &&(&ParsedService, &Port)| {
+                let on_different_hosts = matches!(hosts(other), (Some(a), Some(b)) if a != b);
+                taken.collides(port) && !on_different_hosts
             };
             if let Some((other, _)) = others.iter().find(collides) {
-                let of = if other.name == read.name { "this service".to_owned() } else { shown(&other.name) };
-                problems
-                    .error(at, format!("host port {}/{} is already used by {of}", port.host, port.protocol));
+                let owner =
+                    if other.name == read.name { "this service".to_owned() } else { quoted(&other.name) };
+                problems.error(
+                    at,
+                    format!("host port {}/{} is already used by {owner}", port.host, port.protocol),
+                );
                 // One error is enough for a range.
                 break;
             }
@@ -244,9 +260,10 @@ fn colliding_ports(services: &[&Read], problems: &mut Problems<'_>) {
     }
 }
 
-/// Who waits for health needs a service that says it.
-fn conditions(services: &[&Read], problems: &mut Problems<'_>) {
-    let by_name: BTreeMap<&str, &&Read> = services.iter().map(|read| (read.name.as_str(), read)).collect();
+/// Checks that the target of each `service_healthy` dependency has a health check.
+fn check_conditions(services: &[&ParsedService], problems: &mut Problems<'_>) {
+    let by_name: BTreeMap<&str, &&ParsedService> =
+        services.iter().map(|read| (read.name.as_str(), read)).collect();
     for read in services {
         for dependency in read.spec.depends_on.iter().filter(|one| one.condition == Condition::Healthy) {
             let Some(other) = by_name.get(dependency.service.as_str()) else { continue };
@@ -254,13 +271,13 @@ fn conditions(services: &[&Read], problems: &mut Problems<'_>) {
             let Some(at) = at else { continue };
             match &other.spec.container.health {
                 Some(health) if health.check == model::service::Check::None => {
-                    problems.error(&at, format!("the health check of {} is disabled", shown(&other.name)));
+                    problems.error(&at, format!("the health check of {} is disabled", quoted(&other.name)));
                 }
                 Some(_) => {}
                 None => {
                     let text =
                         "has no healthcheck; unless its image defines one, it counts as healthy once running";
-                    problems.warn(&at, format!("{} {text}", shown(&other.name)));
+                    problems.warn(&at, format!("{} {text}", quoted(&other.name)));
                 }
             }
         }
@@ -268,15 +285,15 @@ fn conditions(services: &[&Read], problems: &mut Problems<'_>) {
 }
 
 /// `container_name:`, which replicas cannot share.
-pub(super) fn container_name(at: &At, draft: &Draft, problems: &mut Problems<'_>) {
+pub(super) fn container_name(at: &Cursor, draft: &Draft, problems: &mut Problems<'_>) {
     let Some(value) = at.get("container_name").filter(|value| !value.is_null()) else { return };
     if let Some((2.., _)) = draft.replicas {
         problems.error(&value, "several replicas cannot share a container name; remove it");
     }
 }
 
-/// Limits of one service that contradict each other.
-pub(super) fn limits(at: &At, draft: &Draft, problems: &mut Problems<'_>) {
+/// Checks a service for contradictory resource limits.
+pub(super) fn limits(at: &Cursor, draft: &Draft, problems: &mut Problems<'_>) {
     let resources = &draft.container.resources;
     match (resources.memory_bytes, resources.memory_swap_bytes) {
         (Some(memory), Some(swap)) if swap < memory => {

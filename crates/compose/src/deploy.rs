@@ -1,15 +1,14 @@
-//! `deploy:`, `restart:` and `depends_on:`: how many replicas, what they may use, what happens when they exit, and what
-//! comes first.
+//! `deploy:`, `restart:` and `depends_on:`: replica count, resources, restart policy and start order.
 
 use model::service::{Condition, Dependency, MAX_REPLICAS, Order, Placement, Restart};
 
 use super::problem::Problems;
 use super::service::{Draft, Use, UseKind, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{MAX_SERVICES, engine, keys, security};
 
 /// `deploy:`
-pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+pub(super) fn read(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     const KNOWN: [&str; 7] =
         ["mode", "endpoint_mode", "replicas", "resources", "restart_policy", "update_config", "placement"];
     for (key, value) in at.entries(problems) {
@@ -19,7 +18,7 @@ pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
             "endpoint_mode" => match value.text(problems).as_deref() {
                 Some("dnsrr") => draft.placement.direct_addresses = true,
                 Some("vip" | "") | None => {}
-                Some(other) => problems.warn(&value, format!("ignored {}; use vip or dnsrr", shown(other))),
+                Some(other) => problems.warn(&value, format!("ignored {}; use vip or dnsrr", quoted(other))),
             },
             "replicas" => replicas(&value, draft, problems),
             "resources" => resources(&value, draft, problems),
@@ -43,18 +42,18 @@ pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
     }
 }
 
-fn mode(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+fn mode(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     let Some(text) = at.text(problems) else { return };
     draft.one_shot = text.ends_with("-job");
     match text.strip_suffix("-job").unwrap_or(&text) {
         "" | "replicated" => {}
         "global" => draft.is_global = true,
-        _ => problems.error(at, format!("invalid mode {}; use replicated or global", shown(&text))),
+        _ => problems.error(at, format!("invalid mode {}; use replicated or global", quoted(&text))),
     }
 }
 
 /// Swarm's constraints on host names and labels. `x-muster.placement` takes precedence.
-fn constraints(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
+fn constraints(at: &Cursor, placement: &mut Placement, problems: &mut Problems<'_>) {
     let mut terms = Vec::new();
     for item in at.items(problems) {
         let Some(text) = item.text(problems) else { continue };
@@ -80,15 +79,15 @@ fn constraints(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) 
 }
 
 /// `deploy.replicas` and `scale`.
-pub(super) fn replicas(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
-    let Some(count) = at.small(MAX_REPLICAS, problems) else { return };
+pub(super) fn replicas(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    let Some(count) = at.number_u32(MAX_REPLICAS, problems) else { return };
     if draft.replicas.as_ref().is_some_and(|(other, _)| *other != count) {
         problems.error(at, "scale: and deploy.replicas are different numbers; keep one of them");
     }
     draft.replicas = Some((count, at.clone()));
 }
 
-fn resources(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+fn resources(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
@@ -103,7 +102,7 @@ fn resources(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
     }
 }
 
-fn reservation(key: &str, value: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+fn reservation(key: &str, value: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     let reserve = &mut draft.placement.reserve;
     match key {
         _ if value.is_null() => {}
@@ -119,7 +118,7 @@ fn reservation(key: &str, value: &At, draft: &mut Draft, problems: &mut Problems
 }
 
 /// `restart:`
-pub(super) fn restart(at: &At, problems: &mut Problems<'_>) -> Option<Restart> {
+pub(super) fn restart(at: &Cursor, problems: &mut Problems<'_>) -> Option<Restart> {
     let text = at.text(problems)?;
     let (policy, retries) = text.split_once(':').map_or((text.as_str(), None), |(a, b)| (a, Some(b)));
     match (policy, retries) {
@@ -132,7 +131,7 @@ pub(super) fn restart(at: &At, problems: &mut Problems<'_>) -> Option<Restart> {
         _ => {
             let text = format!(
                 "{} is not one of no, always, unless-stopped, on-failure and on-failure:3",
-                shown(&text)
+                quoted(&text)
             );
             problems.error(at, text);
             None
@@ -140,7 +139,7 @@ pub(super) fn restart(at: &At, problems: &mut Problems<'_>) -> Option<Restart> {
     }
 }
 
-fn restart_policy(at: &At, problems: &mut Problems<'_>) -> Restart {
+fn restart_policy(at: &Cursor, problems: &mut Problems<'_>) -> Restart {
     let (mut policy, mut max_retries) = (Restart::Always, None);
     for (key, value) in at.entries(problems) {
         match key.as_str() {
@@ -151,10 +150,10 @@ fn restart_policy(at: &At, problems: &mut Problems<'_>) -> Restart {
                 Some("any" | "always" | "unless-stopped") | None => {}
                 Some(other) => {
                     problems
-                        .error(&value, format!("{} is not one of none, on-failure and any", shown(other)));
+                        .error(&value, format!("{} is not one of none, on-failure and any", quoted(other)));
                 }
             },
-            "max_attempts" => max_retries = value.small(1000, problems).map(|number| (number, value)),
+            "max_attempts" => max_retries = value.number_u32(1000, problems).map(|number| (number, value)),
             "delay" | "window" => problems.warn(&value, "the engine applies its own restart backoff"),
             _ => unsupported(&value, &key, &[], &["condition", "max_attempts", "delay", "window"], problems),
         }
@@ -171,7 +170,7 @@ fn restart_policy(at: &At, problems: &mut Problems<'_>) -> Restart {
     }
 }
 
-fn update_config(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+fn update_config(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
@@ -181,7 +180,7 @@ fn update_config(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
                 Some(other) => {
                     problems.error(
                         &value,
-                        format!("invalid order {}; use start-first or stop-first", shown(other)),
+                        format!("invalid order {}; use start-first or stop-first", quoted(other)),
                     );
                 }
                 None => {}
@@ -193,14 +192,14 @@ fn update_config(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
 }
 
 /// `depends_on:`: names, or a map of names to conditions.
-pub(super) fn depends_on(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+pub(super) fn depends_on(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     if has_too_many(at, problems) {
         return;
     }
     if at.is_list() {
         for item in at.items(problems) {
             let Some(service) = item.text(problems) else { continue };
-            draft.uses.push(depend(&service, Condition::Started, true, &item, &mut draft.depends_on));
+            draft.uses.push(add_dependency(&service, Condition::Started, true, &item, &mut draft.depends_on));
         }
         return;
     }
@@ -219,24 +218,24 @@ pub(super) fn depends_on(at: &At, draft: &mut Draft, problems: &mut Problems<'_>
             }
         }
         if let Some(condition) = condition {
-            draft.uses.push(depend(&service, condition, is_required, &item, &mut draft.depends_on));
+            draft.uses.push(add_dependency(&service, condition, is_required, &item, &mut draft.depends_on));
         }
     }
 }
 
 /// `links:`: the start order. Their aliases are added in `link`.
-pub(super) fn links(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+pub(super) fn links(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     if has_too_many(at, problems) {
         return;
     }
     for item in at.items(problems) {
         let Some(text) = item.text(problems) else { continue };
         let name = text.split(':').next().unwrap_or(&text);
-        draft.uses.push(depend(name, Condition::Started, true, &item, &mut draft.depends_on));
+        draft.uses.push(add_dependency(name, Condition::Started, true, &item, &mut draft.depends_on));
     }
 }
 
-pub(super) fn has_too_many(at: &At, problems: &mut Problems<'_>) -> bool {
+pub(super) fn has_too_many(at: &Cursor, problems: &mut Problems<'_>) -> bool {
     let has_too_many = at.node.items().len().max(at.node.entries().len()) > MAX_SERVICES;
     if has_too_many {
         problems.error(at, format!("a project has at most {MAX_SERVICES} services"));
@@ -244,7 +243,7 @@ pub(super) fn has_too_many(at: &At, problems: &mut Problems<'_>) -> bool {
     has_too_many
 }
 
-fn condition(at: &At, problems: &mut Problems<'_>) -> Option<Condition> {
+fn condition(at: &Cursor, problems: &mut Problems<'_>) -> Option<Condition> {
     let text = at.text(problems)?;
     match text.as_str() {
         "service_started" => Some(Condition::Started),
@@ -252,18 +251,18 @@ fn condition(at: &At, problems: &mut Problems<'_>) -> Option<Condition> {
         "service_completed_successfully" => Some(Condition::Completed),
         _ => {
             let known = "service_started, service_healthy or service_completed_successfully";
-            problems.error(at, format!("invalid condition {}; use {known}", shown(&text)));
+            problems.error(at, format!("invalid condition {}; use {known}", quoted(&text)));
             None
         }
     }
 }
 
-/// Adds a dependency to a sorted list. The stronger condition stays when a service is named twice.
-pub(super) fn depend(
+/// Adds a dependency to a sorted list. The stronger condition wins if a service is listed twice.
+pub(super) fn add_dependency(
     service: &str,
     condition: Condition,
     is_required: bool,
-    at: &At,
+    at: &Cursor,
     list: &mut Vec<Dependency>,
 ) -> Use {
     match list.binary_search_by(|other| other.service.as_str().cmp(service)) {

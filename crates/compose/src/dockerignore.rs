@@ -1,4 +1,5 @@
-//! `.dockerignore`: patterns from the root of the context, of which the last one that matches a path or a parent decides.
+//! `.dockerignore` matching. Patterns are relative to the context root, and the last one that matches a path or its
+//! parent wins.
 
 use std::path::Path;
 
@@ -11,8 +12,8 @@ pub struct Ignore(Vec<Rule>);
 #[derive(Debug)]
 struct Rule {
     glob: GlobMatcher,
-    /// It begins with `!`.
-    keeps: bool,
+    /// Whether the pattern starts with `!`.
+    negated: bool,
     pattern: String,
 }
 
@@ -23,7 +24,7 @@ impl Ignore {
         for line in
             text.trim_start_matches('\u{feff}').lines().filter(|it| !it.starts_with('#')).map(str::trim)
         {
-            let (keeps, pattern) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
+            let (negated, pattern) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
             let mut parts = Vec::new();
             for part in pattern.split('/').filter(|it| !matches!(*it, "" | ".")) {
                 match part.strip_prefix("**").filter(|rest| !rest.is_empty()) {
@@ -37,27 +38,30 @@ impl Ignore {
                 let pattern = parts.join("/").replace('{', "[{]").replace('}', "[}]");
                 let glob =
                     GlobBuilder::new(&pattern).literal_separator(true).backslash_escape(true).build()?;
-                rules.push(Rule { glob: glob.compile_matcher(), keeps, pattern });
+                rules.push(Rule { glob: glob.compile_matcher(), negated, pattern });
             }
         }
         Ok(Self(rules))
     }
 
-    /// Whether a path from the root of the context is left out.
+    /// Whether a path relative to the context root is excluded.
     pub fn excludes(&self, path: &Path) -> bool {
         let matches =
             |rule: &&Rule| path.ancestors().any(|it| !it.as_os_str().is_empty() && rule.glob.is_match(it));
-        self.0.iter().rev().find(matches).is_some_and(|rule| !rule.keeps)
+        self.0.iter().rev().find(matches).is_some_and(|rule| !rule.negated)
     }
 
-    /// Whether a `!` rule can bring back something inside an excluded directory.
+    /// Whether a `!` rule can re-include something inside an excluded directory.
     pub fn may_keep_below(&self, directory: &Path) -> bool {
         let directory = format!("{}/", directory.to_string_lossy());
-        self.0.iter().filter(|it| it.keeps).any(|rule| match rule.pattern.split_once(['*', '?', '[', '\\']) {
-            Some((fixed, _)) => {
-                fixed.starts_with(&directory) || (directory.starts_with(fixed) && rule.pattern.contains('/'))
+        self.0.iter().filter(|it| it.negated).any(|rule| {
+            match rule.pattern.split_once(['*', '?', '[', '\\']) {
+                Some((fixed, _)) => {
+                    fixed.starts_with(&directory)
+                        || (directory.starts_with(fixed) && rule.pattern.contains('/'))
+                }
+                None => rule.pattern.starts_with(&directory),
             }
-            None => rule.pattern.starts_with(&directory),
         })
     }
 }

@@ -4,12 +4,12 @@ use model::service::ServiceSpec;
 use model::service::domain::{self, Domain, MAX_DOMAINS};
 
 use super::problem::Problems;
-use super::walk::At;
+use super::walk::Cursor;
 
 const KEYS: [&str; 7] = ["name", "port", "https", "protocol", "strip_path", "timeout", "max_body_size"];
 
 /// The domains of a service whose other keys have been read.
-pub(super) fn read(service: &At, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Vec<Domain> {
+pub(super) fn read(service: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Vec<Domain> {
     let at = service.get("x-muster").and_then(|it| it.get("domains"));
     let Some(at) = at.filter(|it| !it.is_null()) else { return Vec::new() };
     let items = if at.is_map() { vec![at.clone()] } else { at.one_or_many(problems) };
@@ -29,20 +29,22 @@ pub(super) fn read(service: &At, spec: &ServiceSpec, problems: &mut Problems<'_>
     domains
 }
 
-fn entry(at: &At, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Option<Domain> {
+fn entry(at: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Option<Domain> {
     let (name, options) = match at.is_map() {
         true => (at.require("name", problems)?, at.entries(problems)),
         false => (at.clone(), Vec::new()),
     };
-    let mut domain = domain::parse(&name.text(problems)?).map_err(|why| problems.error(&name, why)).ok()?;
+    let mut domain =
+        domain::parse(&name.text(problems)?).map_err(|reason| problems.error(&name, reason)).ok()?;
     let mut port = None;
     for (key, value) in options.iter().filter(|(key, value)| key != "name" && !value.is_null()) {
         match key.as_str() {
             "port" => port = Some(value.port(problems)?),
             "https" => domain.https = value.boolean(problems)?,
             "protocol" => {
-                domain.h2c =
-                    domain::is_h2c(&value.text(problems)?).map_err(|why| problems.error(value, why)).ok()?
+                domain.h2c = domain::is_h2c(&value.text(problems)?)
+                    .map_err(|reason| problems.error(value, reason))
+                    .ok()?
             }
             "strip_path" => domain.strip_path = value.boolean(problems)?,
             "timeout" => domain.timeout_ms = value.duration_ms(problems)?,
@@ -50,5 +52,5 @@ fn entry(at: &At, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Option<Dom
             _ => super::service::unsupported(value, key, &[], &KEYS, problems),
         }
     }
-    domain::bind(domain, port, spec).map_err(|why| problems.error(at, why)).ok()
+    domain::bind(domain, port, spec).map_err(|reason| problems.error(at, reason)).ok()
 }

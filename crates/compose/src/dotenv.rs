@@ -1,32 +1,31 @@
-//! Files with environment variables, as `env_file:` and `.env` have them: `NAME=value` in each line, with comments,
-//! quotes over several lines, and variables in values.
+//! Parser for `.env` and `env_file:` files: `NAME=value` lines with comments, multi-line quotes and variable
+//! interpolation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::interpolate::Replacing;
+use super::interpolate::Interpolator;
 use super::{Fallback, Lookup, MAX_EXPANDED, MAX_TEXT};
 
-/// Why a text is no such file.
+/// A syntax error in an env file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {reason}")]
 pub struct InvalidDotenv {
-    /// From 1.
+    /// 1-based line number.
     pub line: usize,
-    /// What is wrong there.
     pub reason: String,
 }
 
-/// How a file is read.
+/// The syntax of an env file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// With quotes and variables.
-    Usual,
-    /// All after the first `=` is the value.
+    /// Supports quotes and variables.
+    Standard,
+    /// Everything after the first `=` is the value.
     Raw,
 }
 
-/// Reads a file. Variables in values come from `env` and from earlier lines; a name without `=` takes its value from
-/// `env`, or is left out.
+/// Parses an env file. Variables in values come from `env` and from earlier lines. A name without `=` takes its value
+/// from `env`, or is omitted.
 pub fn parse(
     text: &str,
     format: Format,
@@ -37,12 +36,12 @@ pub fn parse(
     Ok(values)
 }
 
-/// The bytes of all names and values.
+/// Total size of all names and values, in bytes.
 pub(super) fn size(values: &BTreeMap<String, String>) -> usize {
     values.iter().map(|(name, value)| name.len() + value.len()).sum()
 }
 
-/// Like [`parse`], over the `values` of earlier files, which this one can refer to and replace.
+/// Like `parse`, but adds to the `values` of earlier files, which this one can reference and override.
 pub fn parse_into(
     text: &str,
     format: Format,
@@ -63,8 +62,8 @@ pub fn parse_into(
             continue;
         }
         let value = match format {
-            Format::Raw => reader.line_end().to_owned(),
-            Format::Usual => reader.value(&Fallback(env, values))?,
+            Format::Raw => reader.rest_of_line().to_owned(),
+            Format::Standard => reader.value(&Fallback(env, values))?,
         };
         values.insert(name, value);
     }
@@ -78,7 +77,7 @@ struct Reader<'t> {
 }
 
 impl<'t> Reader<'t> {
-    /// Skips blanks and comments; whether anything follows.
+    /// Skips whitespace and comments. Returns whether any input remains.
     fn skip_to_statement(&mut self) -> bool {
         loop {
             let trimmed = self.rest.trim_start();
@@ -90,7 +89,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// A name, and whether a value follows.
+    /// Reads a name and returns whether a value follows.
     fn name(&mut self, format: Format) -> Result<(String, bool), InvalidDotenv> {
         if let Some(after) = self.rest.strip_prefix("export").filter(|after| after.starts_with([' ', '\t'])) {
             self.advance(self.rest.len() - after.trim_start_matches([' ', '\t']).len());
@@ -118,18 +117,18 @@ impl<'t> Reader<'t> {
             }
             Some('"') => {
                 let raw = self.quoted('"')?;
-                self.replaced(&unescaped(raw), env)
+                self.interpolate(&unescape(raw), env)
             }
             _ => {
-                let raw = self.line_end();
+                let raw = self.rest_of_line();
 
                 let end = raw.find(" #").unwrap_or(raw.len());
-                self.replaced(raw[..end].trim_end(), env)
+                self.interpolate(raw[..end].trim_end(), env)
             }
         }
     }
 
-    /// What is between quotes. Another statement may follow on the same line.
+    /// Reads a quoted value. Another statement may follow on the same line.
     fn quoted(&mut self, quote: char) -> Result<&'t str, InvalidDotenv> {
         let inner = &self.rest[1..];
         let mut is_escaped = false;
@@ -145,24 +144,24 @@ impl<'t> Reader<'t> {
         Err(self.error(&format!("unterminated quoted value; add the closing {quote}")))
     }
 
-    /// The rest of the line, which is passed.
-    fn line_end(&mut self) -> &'t str {
+    /// Consumes and returns the rest of the line.
+    fn rest_of_line(&mut self) -> &'t str {
         let end = self.rest.find('\n').unwrap_or(self.rest.len());
         let line = &self.rest[..end];
         self.advance(end);
         line.strip_suffix('\r').unwrap_or(line)
     }
 
-    fn replaced(&mut self, text: &str, env: &dyn Lookup) -> Result<String, InvalidDotenv> {
-        let mut replacing = Replacing { env, unset: BTreeSet::new(), budget: self.budget };
-        let replaced = replacing.text(text);
-        self.budget = replacing.budget;
-        replaced.map_err(|reason| self.error(&reason))
+    fn interpolate(&mut self, text: &str, env: &dyn Lookup) -> Result<String, InvalidDotenv> {
+        let mut interpolator = Interpolator { env, unset: BTreeSet::new(), budget: self.budget };
+        let expanded = interpolator.expand(text);
+        self.budget = interpolator.budget;
+        expanded.map_err(|reason| self.error(&reason))
     }
 
     fn advance(&mut self, bytes: usize) {
-        let (passed, rest) = self.rest.split_at(bytes);
-        self.line += passed.bytes().filter(|byte| *byte == b'\n').count();
+        let (consumed, rest) = self.rest.split_at(bytes);
+        self.line += consumed.bytes().filter(|byte| *byte == b'\n').count();
         self.rest = rest;
     }
 
@@ -171,8 +170,8 @@ impl<'t> Reader<'t> {
     }
 }
 
-/// Escapes within double quotes. `\$` is a dollar that begins no variable.
-fn unescaped(text: &str) -> String {
+/// Resolves escapes within double quotes. `\$` is a literal dollar sign.
+fn unescape(text: &str) -> String {
     let mut out = String::new();
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
@@ -215,7 +214,7 @@ mod tests {
     }
 
     fn read(text: &str) -> Vec<(String, String)> {
-        parse(text, Format::Usual, &env())
+        parse(text, Format::Standard, &env())
             .unwrap_or_else(|error| panic!("{text}: {error}"))
             .into_iter()
             .collect()
@@ -266,15 +265,15 @@ mod tests {
     }
 
     #[test]
-    fn raw_files_are_taken_as_they_are() {
+    fn raw_values_are_verbatim() {
         let values = parse("A='$x' # y\nB=\n", Format::Raw, &env()).unwrap();
         assert_eq!(values["A"], "'$x' # y");
         assert_eq!(values["B"], "");
     }
 
     #[test]
-    fn an_error_has_its_line() {
-        let error = |text: &str| parse(text, Format::Usual, &env()).unwrap_err().to_string();
+    fn errors_include_line_number() {
+        let error = |text: &str| parse(text, Format::Standard, &env()).unwrap_err().to_string();
         assert_eq!(
             error("A=1\n=2"),
             "line 2: invalid variable name; write NAME=value, or start a comment with #"

@@ -6,11 +6,11 @@ use model::service::EngineOverrides;
 use serde_json::{Map, Value, json};
 
 use super::problem::Problems;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{environment, ports};
 
-/// Converts a Compose value to its Engine API form. `None`: it is switched off, or invalid and reported.
-type Convert = fn(&At, &mut Problems<'_>) -> Option<Value>;
+/// Converts a Compose value to its Engine API form. Returns `None` if it is disabled, or invalid and reported.
+type Convert = fn(&Cursor, &mut Problems<'_>) -> Option<Value>;
 /// Compose keys with their Engine API fields.
 type Table = &'static [(&'static str, &'static str, Convert)];
 
@@ -74,8 +74,13 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
     CONFIG.iter().chain(HOST_CONFIG).map(|(key, ..)| *key).chain(["blkio_config", "devices", "platform"])
 }
 
-/// Reads a service key, and returns whether it is one of this module's.
-pub(super) fn read(key: &str, at: &At, engine: &mut EngineOverrides, problems: &mut Problems<'_>) -> bool {
+/// Reads a service key and returns whether this module handles it.
+pub(super) fn read(
+    key: &str,
+    at: &Cursor,
+    engine: &mut EngineOverrides,
+    problems: &mut Problems<'_>,
+) -> bool {
     let find = |table: Table| table.iter().find(|(name, ..)| *name == key);
     match (key, find(CONFIG), find(HOST_CONFIG)) {
         _ if at.is_off() && key != "cpuset" => return keys().any(|known| known == key),
@@ -96,7 +101,7 @@ pub(super) fn read(key: &str, at: &At, engine: &mut EngineOverrides, problems: &
     true
 }
 
-/// Sets a field of `HostConfig`. Lists and maps are added to what it has.
+/// Sets a field of `HostConfig`. Lists and maps are merged with the existing value.
 pub(super) fn add(engine: &mut EngineOverrides, field: &str, value: impl Into<Option<Value>>) {
     let Some(value) = value.into() else { return };
     match (engine.host_config.entry(field.to_owned()).or_default(), value) {
@@ -111,11 +116,11 @@ fn list(items: impl Iterator<Item = impl Into<Value>>) -> Option<Value> {
     (!items.is_empty()).then_some(Value::Array(items))
 }
 
-fn text(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
+fn text(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     at.text(problems).map(Value::from)
 }
 
-fn texts(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
+fn texts(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     list(
         at.one_or_many(problems)
             .iter()
@@ -124,59 +129,59 @@ fn texts(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
     )
 }
 
-fn addresses(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
+fn addresses(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     let all = texts(at, problems)?;
     for text in
         all.as_array()?.iter().filter_map(Value::as_str).filter(|text| text.parse::<IpAddr>().is_err())
     {
-        problems.error(at, format!("invalid DNS server {}; write an IP address", shown(text)));
+        problems.error(at, format!("invalid DNS server {}; write an IP address", quoted(text)));
     }
     Some(all)
 }
 
-fn flag(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
+fn flag(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     at.boolean(problems).map(Value::from)
 }
 
 /// A map of strings, from a map or a list of `NAME=value`.
-pub(super) fn pairs(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
+pub(super) fn pairs(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     let pairs = environment::pairs(at, problems).into_iter();
     let map: Map<_, _> = pairs.map(|(name, value, _)| (name, value.unwrap_or_default().into())).collect();
     (!map.is_empty()).then_some(map.into())
 }
 
-fn integer<const MIN: i64, const MAX: i64>(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
+fn integer<const MIN: i64, const MAX: i64>(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     let text = at.numeric_text(problems)?;
     let number = text.parse::<i64>().ok().filter(|number| (MIN..=MAX).contains(number));
     if number.is_none() {
-        problems.error(at, format!("must be a whole number from {MIN} to {MAX}, not {}", shown(&text)));
+        problems.error(at, format!("must be a whole number from {MIN} to {MAX}, not {}", quoted(&text)));
     }
     number.map(Value::from)
 }
 
 /// One of `allowed`, in which `NAME` stands for any name.
-fn mode(at: &At, allowed: &[&str], problems: &mut Problems<'_>) -> Option<Value> {
+fn mode(at: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Option<Value> {
     let text = at.text(problems)?;
     let named =
         text.split_once(':').filter(|(_, name)| !name.is_empty()).map(|(kind, _)| format!("{kind}:NAME"));
     if !allowed.contains(&named.as_deref().unwrap_or(&text)) {
-        problems.error(at, format!("unsupported mode {}; use one of: {}", shown(&text), allowed.join(", ")));
+        problems.error(at, format!("unsupported mode {}; use one of: {}", quoted(&text), allowed.join(", ")));
         return None;
     }
     Some(text.into())
 }
 
 /// The engine's default bridge corresponds to the project's default network.
-fn network_mode(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
+fn network_mode(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     mode(at, &["bridge", "default", "host", "none", SERVICE, CONTAINER], problems)
         .filter(|mode| mode != "bridge" && mode != "default")
 }
 
-fn rates(at: &At, problems: &mut Problems<'_>) -> Option<Value> {
+fn rates(at: &Cursor, problems: &mut Problems<'_>) -> Option<Value> {
     per_device(at, "Rate", |at, problems| at.bytes(problems).map(Value::from), problems)
 }
 
-fn per_device(at: &At, field: &str, convert: Convert, problems: &mut Problems<'_>) -> Option<Value> {
+fn per_device(at: &Cursor, field: &str, convert: Convert, problems: &mut Problems<'_>) -> Option<Value> {
     let key = field.to_ascii_lowercase();
     list(at.items(problems).iter().filter_map(|item| {
         item.check_keys(&["path", &key], problems);
@@ -187,7 +192,7 @@ fn per_device(at: &At, field: &str, convert: Convert, problems: &mut Problems<'_
 }
 
 /// `devices`: `source[:target][:permissions]`, the same as a map, or the name of a CDI device.
-fn devices(at: &At, engine: &mut EngineOverrides, problems: &mut Problems<'_>) {
+fn devices(at: &Cursor, engine: &mut EngineOverrides, problems: &mut Problems<'_>) {
     const KEYS: [&str; 3] = ["source", "target", "permissions"];
     for item in at.items(problems) {
         let [source, mut target, mut permissions] = if item.is_map() {
@@ -215,7 +220,11 @@ fn devices(at: &At, engine: &mut EngineOverrides, problems: &mut Problems<'_>) {
 }
 
 /// `gpus`, which implies a capability, and `deploy.resources.reservations.devices`.
-pub(super) fn device_requests(at: &At, implied: Option<&str>, problems: &mut Problems<'_>) -> Option<Value> {
+pub(super) fn device_requests(
+    at: &Cursor,
+    implied: Option<&str>,
+    problems: &mut Problems<'_>,
+) -> Option<Value> {
     const FIELDS: Table =
         &[("driver", "Driver", text), ("device_ids", "DeviceIDs", texts), ("options", "Options", pairs)];
     if let (Some("all"), Some(capability)) = (at.node.text(), implied) {

@@ -1,46 +1,46 @@
-//! `environment:` and `env_file:`, and `labels:`, which are written the same way.
+//! `environment:`, `env_file:` and `labels:`, which share one syntax.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use model::document::tree::{Meaning, Value};
+use model::document::tree::{ResolvedScalar, Value};
 
 use super::dotenv::{self, Format};
 use super::problem::Problems;
 use super::service::{Context, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{Fallback, Lookup, MAX_EXPANDED, Reference, ReferenceKind, read};
 
-/// The most variables or labels of a service.
+/// Maximum number of variables or labels per service.
 const MAX_PAIRS: usize = 2000;
 
-/// Where the texts of files with variables come from.
+/// The source of env file contents.
 pub(super) enum EnvFiles<'a> {
-    /// From the caller, by path.
-    Given(&'a dyn Lookup),
-    /// Nowhere: only which are wanted is noted.
-    Wanted(RefCell<BTreeMap<String, Wanted>>),
+    /// Supplied by the caller, by path.
+    Provided(&'a dyn Lookup),
+    /// No contents are read; referenced files are only recorded.
+    Recording(RefCell<BTreeMap<String, FileUse>>),
 }
 
-/// How a file with variables is named, by all services together.
+/// How an env file is referenced, combined across all services.
 #[derive(Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct FileUse {
     required: bool,
-    named_at: String,
+    location: String,
 }
 
 impl EnvFiles<'_> {
     pub(super) fn into_references(self) -> Vec<Reference> {
         match self {
-            Self::Given(_) => Vec::new(),
-            Self::Wanted(wanted) => {
-                let wanted = wanted.into_inner().into_iter();
-                wanted
-                    .map(|(path, Wanted { required, named_at })| Reference {
+            Self::Provided(_) => Vec::new(),
+            Self::Recording(referenced) => {
+                let referenced = referenced.into_inner().into_iter();
+                referenced
+                    .map(|(path, FileUse { required, location })| Reference {
                         path,
                         kind: ReferenceKind::EnvFile,
                         required,
-                        named_at,
+                        location,
                     })
                     .collect()
             }
@@ -48,7 +48,7 @@ impl EnvFiles<'_> {
     }
 }
 
-/// One file that `env_file:` names.
+/// One `env_file:` entry.
 struct EnvFile {
     path: String,
     required: bool,
@@ -57,24 +57,24 @@ struct EnvFile {
 
 /// The variables of a service: those of its env files in order, then its own.
 pub(super) fn read(
-    service: &At,
+    service: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, String> {
     let (mut own, mut unset) = (BTreeMap::new(), Vec::new());
     for (name, value, item) in service.get("environment").map(|at| pairs(&at, problems)).unwrap_or_default() {
-        // What `- ${DEBUG:+VERBOSE=1}` leaves behind.
+        // An empty entry, as left by `- ${DEBUG:+VERBOSE=1}`.
         if name.is_empty() && value.is_none() {
             continue;
         }
         if name.is_empty() || name.contains(['=', '\0']) || name.ends_with(' ') {
-            problems.error(&item, format!("invalid variable name {}; write NAME=value", shown(&name)));
+            problems.error(&item, format!("invalid variable name {}; write NAME=value", quoted(&name)));
             continue;
         }
         match value.or_else(|| context.variable(&name, &item, problems)) {
-            Some(value) if !spend(value.len(), &item, context, problems) => break,
+            Some(value) if !charge_budget(value.len(), &item, context, problems) => break,
             Some(value) => drop(own.insert(name, value)),
-            // As in Compose: a name alone passes a variable on, and takes it away when there is none.
+            // As in Compose, a bare name passes the variable through, or unsets it if it is undefined.
             None => {
                 own.remove(&name);
                 unset.push(name);
@@ -95,7 +95,7 @@ pub(super) fn read(
 
 /// The labels of a service: those of its label files in order, then its own.
 pub(super) fn labels(
-    service: &At,
+    service: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> BTreeMap<String, String> {
@@ -123,7 +123,7 @@ pub(super) fn labels(
 
 /// Reads the files of `env_file` or `label_file`, each once. Label files have no `env`: they see earlier files instead.
 fn from_files(
-    list: Option<At>,
+    list: Option<Cursor>,
     env: Option<&dyn Lookup>,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
@@ -136,9 +136,9 @@ fn from_files(
         let Some(text) = contents(&file, &item, context, problems) else { continue };
         let earlier = values.clone();
         if let Err(error) = dotenv::parse_into(&text, file.format, env.unwrap_or(&earlier), &mut values) {
-            problems.error(&item, format!("{}, {error}", shown(&file.path)));
+            problems.error(&item, format!("{}, {error}", quoted(&file.path)));
         }
-        if !spend(text.len().max(dotenv::size(&values)), &item, context, problems) {
+        if !charge_budget(text.len().max(dotenv::size(&values)), &item, context, problems) {
             break;
         }
     }
@@ -147,7 +147,7 @@ fn from_files(
 
 /// Compose reads an unquoted scalar as a typed value and prints it again, which turns `1.10` into `1.1`. Muster keeps
 /// the text. The warning leaves the value out, as it may be a secret.
-fn warn_if_compose_rewrites(at: &At, problems: &mut Problems<'_>) {
+fn warn_if_compose_rewrites(at: &Cursor, problems: &mut Problems<'_>) {
     let Value::Scalar(scalar) = &at.node.value else { return };
     let is_date = |text: &str| {
         let parts: Vec<_> = text.split(['T', 't', ' ']).next().unwrap_or(text).split('-').collect();
@@ -155,11 +155,11 @@ fn warn_if_compose_rewrites(at: &At, problems: &mut Problems<'_>) {
             && matches!((month.parse(), day.parse()), (Ok(1..=12_u8), Ok(1..=31_u8))))
     };
     let has_exponent = |number: f64| !(1e-4..1e6).contains(&number.abs());
-    let kind = match scalar.meaning() {
-        Meaning::Bool(value) if value.to_string() != scalar.text => "boolean",
-        Meaning::Int(value) if value.to_string() != scalar.text || value > u64::MAX.into() => "number",
-        Meaning::Float(value) if value.to_string() != scalar.text || has_exponent(value) => "number",
-        Meaning::Text(text) if !scalar.is_text && is_date(text) => "date",
+    let kind = match scalar.resolve() {
+        ResolvedScalar::Bool(value) if value.to_string() != scalar.text => "boolean",
+        ResolvedScalar::Int(value) if value.to_string() != scalar.text || value > u64::MAX.into() => "number",
+        ResolvedScalar::Float(value) if value.to_string() != scalar.text || has_exponent(value) => "number",
+        ResolvedScalar::Text(text) if !scalar.is_text && is_date(text) => "date",
         _ => return,
     };
     problems.warn(
@@ -168,8 +168,8 @@ fn warn_if_compose_rewrites(at: &At, problems: &mut Problems<'_>) {
     );
 }
 
-/// A map, or a list of `NAME=value`. A name alone has no value.
-pub(super) fn pairs(at: &At, problems: &mut Problems<'_>) -> Vec<(String, Option<String>, At)> {
+/// Parses a map, or a list of `NAME=value`. A bare name has no value.
+pub(super) fn pairs(at: &Cursor, problems: &mut Problems<'_>) -> Vec<(String, Option<String>, Cursor)> {
     if at.is_list() {
         let mut pairs = Vec::new();
         for item in at.items(problems) {
@@ -183,7 +183,7 @@ pub(super) fn pairs(at: &At, problems: &mut Problems<'_>) -> Vec<(String, Option
         return pairs;
     }
     let entries = at.entries(problems).into_iter();
-    let pair = |(name, value): (String, At)| {
+    let pair = |(name, value): (String, Cursor)| {
         if value.is_null() {
             return Some((name, None, value));
         }
@@ -194,18 +194,18 @@ pub(super) fn pairs(at: &At, problems: &mut Problems<'_>) -> Vec<(String, Option
     entries.filter_map(pair).collect()
 }
 
-/// Counts text that becomes environment; a file can be named by every service.
-fn spend(bytes: usize, at: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> bool {
-    let spent = context.spent.get().saturating_add(bytes);
-    context.spent.set(spent);
+/// Charges bytes to the project's environment size budget, since every service can reference the same file.
+fn charge_budget(bytes: usize, at: &Cursor, context: &Context<'_>, problems: &mut Problems<'_>) -> bool {
+    let spent = context.env_bytes.get().saturating_add(bytes);
+    context.env_bytes.set(spent);
     if spent > MAX_EXPANDED {
         problems.error(at, format!("the variables of all services exceed {} MiB", MAX_EXPANDED >> 20));
     }
     spent <= MAX_EXPANDED
 }
 
-fn env_file(item: &At, problems: &mut Problems<'_>) -> Option<EnvFile> {
-    let mut file = EnvFile { path: String::new(), required: true, format: Format::Usual };
+fn env_file(item: &Cursor, problems: &mut Problems<'_>) -> Option<EnvFile> {
+    let mut file = EnvFile { path: String::new(), required: true, format: Format::Standard };
     if !item.is_map() {
         file.path = item.file_path(problems)?;
     }
@@ -216,7 +216,7 @@ fn env_file(item: &At, problems: &mut Problems<'_>) -> Option<EnvFile> {
             "format" => match value.text(problems)?.as_str() {
                 "raw" => file.format = Format::Raw,
                 other => {
-                    problems.error(&value, format!("unknown format {}; only raw is supported", shown(other)))
+                    problems.error(&value, format!("unknown format {}; only raw is supported", quoted(other)))
                 }
             },
             _ => unsupported(&value, &key, &[], &["path", "required", "format"], problems),
@@ -229,34 +229,39 @@ fn env_file(item: &At, problems: &mut Problems<'_>) -> Option<EnvFile> {
     Some(file)
 }
 
-fn contents(file: &EnvFile, item: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> Option<String> {
-    let given = match context.env_files {
-        EnvFiles::Given(given) => given,
-        EnvFiles::Wanted(wanted) => {
-            let mut wanted = wanted.borrow_mut();
-            let noted = wanted.entry(file.path.clone()).or_default();
-            // The first that cannot do without it is the one to look at.
-            if noted.named_at.is_empty() || file.required && !noted.required {
-                noted.named_at = problems.shown_place(item.place);
+fn contents(
+    file: &EnvFile,
+    item: &Cursor,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> Option<String> {
+    let provided = match context.env_files {
+        EnvFiles::Provided(provided) => provided,
+        EnvFiles::Recording(referenced) => {
+            let mut referenced = referenced.borrow_mut();
+            let usage = referenced.entry(file.path.clone()).or_default();
+            // Point errors at the first reference that requires the file.
+            if usage.location.is_empty() || file.required && !usage.required {
+                usage.location = problems.format_place(item.place);
             }
-            noted.required |= file.required;
+            usage.required |= file.required;
             return None;
         }
     };
-    let text = given.get(&file.path);
+    let text = provided.get(&file.path);
     if text.is_none() && file.required {
         problems.error(item, read::not_found(&file.path));
     }
     text
 }
 
-/// The text of another required file that `item` names.
+/// Returns the contents of another required file that `item` references.
 pub(super) fn text_file(
     path: &str,
-    item: &At,
+    item: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<String> {
     let file = EnvFile { path: path.to_owned(), required: true, format: Format::Raw };
-    contents(&file, item, context, problems).filter(|text| spend(text.len(), item, context, problems))
+    contents(&file, item, context, problems).filter(|text| charge_budget(text.len(), item, context, problems))
 }

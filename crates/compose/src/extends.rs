@@ -1,5 +1,5 @@
-//! `extends`: a service that starts from another one, in the same file or in another. Its own keys are merged over
-//! the other's by the rules of [`merge`].
+//! `extends`: a service that inherits from another one, in the same file or a different one. Its keys are merged over
+//! the base's by the rules of `merge`.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -12,16 +12,16 @@ use super::merge;
 use super::origin::{self, Origin};
 use super::problem::Problems;
 use super::read::Loader;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 
-/// How many services may extend each other in a row.
+/// Maximum length of an `extends` chain.
 const MAX_CHAIN: usize = 32;
 
-/// `root` with every `extends` followed. `written` is the document that it came from, with its `!reset` values.
+/// Returns `root` with every `extends` resolved. `source` is the original document, with its `!reset` values.
 pub(super) fn resolve(
     loader: &mut Loader<'_>,
     root: &Arc<Node>,
-    written: &Arc<Node>,
+    source: &Arc<Node>,
     problems: &mut Problems<'_>,
 ) -> Option<Arc<Node>> {
     let extends = |entry: &Entry| entry.value.get("extends").is_some();
@@ -29,35 +29,40 @@ pub(super) fn resolve(
     else {
         return Some(Arc::clone(root));
     };
-    let file = Rc::new(File::new(String::new(), root, written, problems));
-    let mut resolver = Resolver { loader, files: HashMap::new(), done: HashMap::new(), chain: Vec::new() };
+    let file = Rc::new(File::new(String::new(), root, source, problems));
+    let mut resolver =
+        Resolver { loader, files: HashMap::new(), resolved: HashMap::new(), chain: Vec::new() };
     let mut entries = Vec::new();
     for entry in services.entries() {
         entries.push(Entry { value: resolver.service(&file, &entry.key, problems)?, ..entry.clone() });
         if resolver.loader.extended_nodes > MAX_NODES {
-            problems.error_of_all("the services are too large after resolving extends");
+            problems.project_error("the services are too large after resolving extends");
             return None;
         }
     }
     let mut sections = root.entries().to_vec();
-    sections.iter_mut().find(|entry| entry.key == "services")?.value = merge::map(services.place, entries);
-    Some(merge::map(root.place, sections))
+    sections.iter_mut().find(|entry| entry.key == "services")?.value = merge::map(services.position, entries);
+    Some(merge::map(root.position, sections))
 }
 
 /// The services of one file.
 struct File {
     /// Empty for the file whose services are being resolved.
     path: String,
-    services: HashMap<String, At>,
-    written: HashMap<String, At>,
+    services: HashMap<String, Cursor>,
+    source: HashMap<String, Cursor>,
 }
 
 impl File {
-    fn new(path: String, root: &Arc<Node>, written: &Arc<Node>, problems: &mut Problems<'_>) -> Self {
-        let [services, written] = [root, written].map(|root| {
-            At::root(Arc::clone(root)).get("services").iter().flat_map(|at| at.entries(problems)).collect()
+    fn new(path: String, root: &Arc<Node>, source: &Arc<Node>, problems: &mut Problems<'_>) -> Self {
+        let [services, source] = [root, source].map(|root| {
+            Cursor::root(Arc::clone(root))
+                .get("services")
+                .iter()
+                .flat_map(|at| at.entries(problems))
+                .collect()
         });
-        Self { path, services, written }
+        Self { path, services, source }
     }
 }
 
@@ -65,7 +70,7 @@ struct Resolver<'l, 'a> {
     loader: &'l mut Loader<'a>,
     files: HashMap<String, Rc<File>>,
     /// Resolved services, by file and name.
-    done: HashMap<(String, String), Arc<Node>>,
+    resolved: HashMap<(String, String), Arc<Node>>,
     /// The services that are being resolved, outermost first.
     chain: Vec<(String, String)>,
 }
@@ -73,7 +78,7 @@ struct Resolver<'l, 'a> {
 impl Resolver<'_, '_> {
     fn service(&mut self, file: &Rc<File>, name: &str, problems: &mut Problems<'_>) -> Option<Arc<Node>> {
         let key = (file.path.clone(), name.to_owned());
-        if let Some(done) = self.done.get(&key) {
+        if let Some(done) = self.resolved.get(&key) {
             return Some(Arc::clone(done));
         }
         let own = file.services.get(name)?;
@@ -81,17 +86,17 @@ impl Resolver<'_, '_> {
         let mut service = merge::without(&own.node, &["extends"]);
         self.chain.push(key.clone());
         if let Some(base) = self.base(file, &extends, problems) {
-            let base = self.loader.tags.strip(&base, &file.written.get(name).unwrap_or(own).node);
+            let base = self.loader.tags.strip(&base, &file.source.get(name).unwrap_or(own).node);
             service =
                 merge::merged(&base, &service, &mut vec!["services".to_owned(), name.to_owned()], problems);
         }
         self.chain.pop();
         self.loader.extended_nodes += service.weight();
-        self.done.insert(key, Arc::clone(&service));
+        self.resolved.insert(key, Arc::clone(&service));
         Some(service)
     }
 
-    fn base(&mut self, file: &Rc<File>, extends: &At, problems: &mut Problems<'_>) -> Option<Arc<Node>> {
+    fn base(&mut self, file: &Rc<File>, extends: &Cursor, problems: &mut Problems<'_>) -> Option<Arc<Node>> {
         let name = if extends.is_map() {
             extends.check_keys(&["file", "service"], problems);
             extends.require("service", problems)?.text(problems)?
@@ -107,7 +112,7 @@ impl Resolver<'_, '_> {
             format!("extends cycle: {} -> {name}; remove one of the extends", chain.join(" -> "))
         } else if !file.services.contains_key(&name) {
             let file = if file.path.is_empty() { "this file" } else { &file.path };
-            format!("service {} not found in {file}; check the name, or set extends.file", shown(&name))
+            format!("service {} not found in {file}; check the name, or set extends.file", quoted(&name))
         } else if self.chain.len() >= MAX_CHAIN {
             format!("a chain of extends has at most {MAX_CHAIN} services")
         } else {
@@ -117,7 +122,7 @@ impl Resolver<'_, '_> {
         None
     }
 
-    fn open(&mut self, at: &At, problems: &mut Problems<'_>) -> Option<Rc<File>> {
+    fn open(&mut self, at: &Cursor, problems: &mut Problems<'_>) -> Option<Rc<File>> {
         let path = origin::clean(&at.file_path(problems)?);
         if let Some(file) = self.files.get(&path) {
             return Some(Rc::clone(file));

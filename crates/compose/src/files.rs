@@ -1,15 +1,15 @@
-//! Secrets, configurations and volumes at the top of a file.
+//! Top-level `secrets`, `configs` and `volumes`.
 
 use model::service::{VolumeOrigin, VolumeSpec, bind};
 
 use super::keys;
 use super::problem::Problems;
 use super::service::{Context, check_name, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{Config, ConfigSource, Secret, SecretSource};
 
-/// A secret at the top.
-pub(super) fn secret(name: &str, at: &At, problems: &mut Problems<'_>) -> Option<Secret> {
+/// Parses a top-level secret.
+pub(super) fn secret(name: &str, at: &Cursor, problems: &mut Problems<'_>) -> Option<Secret> {
     check_name(name, at, problems);
     let sources = sources(at, &["file", "environment", "external"], problems);
     let source = match one_source(at, sources, problems)? {
@@ -21,10 +21,10 @@ pub(super) fn secret(name: &str, at: &At, problems: &mut Problems<'_>) -> Option
     Some(Secret { name: name.to_owned(), source })
 }
 
-/// A configuration at the top.
+/// Parses a top-level config.
 pub(super) fn config(
     name: &str,
-    at: &At,
+    at: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<Config> {
@@ -36,7 +36,7 @@ pub(super) fn config(
         Source::Variable(variable, at) => match context.variable(&variable, &at, problems) {
             Some(value) => ConfigSource::Content(value),
             None => {
-                problems.error(&at, format!("the variable {} is not set", shown(&variable)));
+                problems.error(&at, format!("the variable {} is not set", quoted(&variable)));
                 return None;
             }
         },
@@ -46,7 +46,7 @@ pub(super) fn config(
 }
 
 /// Whether a network or volume is external, and its name outside the project if it has one.
-pub(super) fn external_name(key: &str, at: &At, problems: &mut Problems<'_>) -> (bool, Option<String>) {
+pub(super) fn external_name(key: &str, at: &Cursor, problems: &mut Problems<'_>) -> (bool, Option<String>) {
     let external =
         at.get("external").filter(|at| !at.is_null() && (at.is_map() || at.boolean(problems) == Some(true)));
     let named = at.get("name").or_else(|| external.as_ref()?.get("name")).filter(|at| !at.is_off());
@@ -54,8 +54,13 @@ pub(super) fn external_name(key: &str, at: &At, problems: &mut Problems<'_>) -> 
     (external.is_some(), name.or_else(|| external.map(|_| key.to_owned())))
 }
 
-/// A volume at the top.
-pub(super) fn volume(name: &str, at: &At, context: &Context<'_>, problems: &mut Problems<'_>) -> VolumeSpec {
+/// Parses a top-level volume.
+pub(super) fn volume(
+    name: &str,
+    at: &Cursor,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> VolumeSpec {
     check_name(name, at, problems);
     if bind::is_bind_volume(name) {
         problems.error(at, "this name is reserved for relative bind mounts; rename the volume");
@@ -102,15 +107,15 @@ pub(super) fn bound_path(volume: &VolumeSpec) -> Option<&str> {
     volume.options.get("device").map(String::as_str).filter(|_| is_bind)
 }
 
-/// Where a file's content is.
+/// The source of a secret's or config's content.
 enum Source {
     File(String),
-    Variable(String, At),
+    Variable(String, Cursor),
     Stored(Option<String>),
     Content(String),
 }
 
-fn sources(at: &At, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source> {
+fn sources(at: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source> {
     let mut sources = Vec::new();
     let mut stored_name = None;
     for (key, value) in at.entries(problems) {
@@ -143,7 +148,7 @@ fn sources(at: &At, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source
     sources
 }
 
-fn one_source(at: &At, mut sources: Vec<Source>, problems: &mut Problems<'_>) -> Option<Source> {
+fn one_source(at: &Cursor, mut sources: Vec<Source>, problems: &mut Problems<'_>) -> Option<Source> {
     match sources.len() {
         1 => sources.pop(),
         0 => {

@@ -6,25 +6,25 @@ use model::service::{Check, Health};
 
 use super::problem::Problems;
 use super::service::{Draft, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 
-/// The most failures in a row that may be waited for.
+/// Maximum value of `retries` and `success_threshold`.
 const MAX_RETRIES: u32 = 1_000_000;
 
 /// `healthcheck:`. Without a `test` it adjusts the image's own check.
-pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+pub(super) fn read(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     const KNOWN: [&str; 7] =
         ["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"];
     const NANOS: u64 = 1_000_000;
     let (mut check, mut is_off, mut start_interval_ms) = (None, false, 0);
-    let mut times = Health::new(Check::None);
+    let mut timing = Health::new(Check::None);
     for (key, value) in at.entries(problems) {
         match key.as_str() {
-            _ if value.node.is_nothing() => {}
+            _ if value.node.is_null_or_empty() => {}
             "test" => check = test(&value, problems),
             "disable" => is_off = value.boolean(problems).unwrap_or(false),
             "start_interval" => set_ms(&value, &mut start_interval_ms, problems),
-            _ if time(&key, &value, &mut times, problems) => {}
+            _ if read_timing(&key, &value, &mut timing, problems) => {}
             _ => unsupported(&value, &key, &[], &KNOWN, problems),
         }
     }
@@ -35,10 +35,10 @@ pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
     let mut fields = vec![("start_interval", "StartInterval", start_interval_ms * NANOS)];
     if check.is_none() {
         fields.extend([
-            ("interval", "Interval", times.interval_ms * NANOS),
-            ("timeout", "Timeout", times.timeout_ms * NANOS),
-            ("start_period", "StartPeriod", times.start_period_ms * NANOS),
-            ("retries", "Retries", times.retries.into()),
+            ("interval", "Interval", timing.interval_ms * NANOS),
+            ("timeout", "Timeout", timing.timeout_ms * NANOS),
+            ("start_period", "StartPeriod", timing.start_period_ms * NANOS),
+            ("retries", "Retries", timing.retries.into()),
         ]);
     }
     fields.retain(|(key, ..)| at.get(key).is_some_and(|value| !value.is_off()));
@@ -46,64 +46,66 @@ pub(super) fn read(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
         let fields = fields.into_iter().map(|(_, field, value)| (field, value)).collect();
         draft.container.engine.config.insert("Healthcheck".to_owned(), fields);
         if check.is_none() {
-            // The image's own times are unknown, so short ones here must not shorten the wait.
-            draft.deadline_ms.get_or_insert(times.patience_ms().max(Health::new(Check::None).patience_ms()));
+            // The image's own timing is unknown, so short intervals here must not shorten the deadline.
+            draft.deadline_ms.get_or_insert(
+                timing.startup_timeout_ms().max(Health::new(Check::None).startup_timeout_ms()),
+            );
         }
     }
-    draft.container.health = check.map(|check| Health { check, ..times });
+    draft.container.health = check.map(|check| Health { check, ..timing });
 }
 
-/// `x-muster.health`: `http:` or `tcp:`, which the agent does, with the times of `healthcheck:`.
-pub(super) fn from_agent(at: &At, problems: &mut Problems<'_>) -> Option<Health> {
+/// `x-muster.health`: an `http:` or `tcp:` check run by the host agent, with the timing keys of `healthcheck:`.
+pub(super) fn from_agent(at: &Cursor, problems: &mut Problems<'_>) -> Option<Health> {
     const KNOWN: [&str; 7] =
         ["http", "tcp", "interval", "timeout", "retries", "start_period", "success_threshold"];
     let mut check = None;
-    let mut times = Health::new(Check::None);
+    let mut timing = Health::new(Check::None);
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "http" => check = http(&value, problems),
             "tcp" => check = tcp(&value, problems),
             "success_threshold" => {
-                times.success_threshold =
-                    value.small(MAX_RETRIES, problems).filter(|number| *number > 0).unwrap_or(1);
+                timing.success_threshold =
+                    value.number_u32(MAX_RETRIES, problems).filter(|number| *number > 0).unwrap_or(1);
             }
-            _ if time(&key, &value, &mut times, problems) => {}
+            _ if read_timing(&key, &value, &mut timing, problems) => {}
             _ => unsupported(&value, &key, &[], &KNOWN, problems),
         }
     }
     if at.get("http").is_none() && at.get("tcp").is_none() {
         problems.error(at, "requires http: or tcp:");
     }
-    Some(Health { check: check?, ..times })
+    Some(Health { check: check?, ..timing })
 }
 
-fn time(key: &str, value: &At, times: &mut Health, problems: &mut Problems<'_>) -> bool {
+fn read_timing(key: &str, value: &Cursor, timing: &mut Health, problems: &mut Problems<'_>) -> bool {
     match key {
-        "interval" => set_ms(value, &mut times.interval_ms, problems),
-        "timeout" => set_ms(value, &mut times.timeout_ms, problems),
+        "interval" => set_ms(value, &mut timing.interval_ms, problems),
+        "timeout" => set_ms(value, &mut timing.timeout_ms, problems),
         "start_period" => {
-            times.start_period_ms = value.duration_ms(problems).unwrap_or(times.start_period_ms);
+            timing.start_period_ms = value.duration_ms(problems).unwrap_or(timing.start_period_ms);
         }
-        "retries" => match value.small(MAX_RETRIES, problems) {
+        "retries" => match value.number_u32(MAX_RETRIES, problems) {
             Some(0) | None => {}
-            Some(number) => times.retries = number,
+            Some(number) => timing.retries = number,
         },
         _ => return false,
     }
     true
 }
 
-fn set_ms(value: &At, into: &mut u64, problems: &mut Problems<'_>) {
+fn set_ms(value: &Cursor, into: &mut u64, problems: &mut Problems<'_>) {
     match value.duration_ms(problems) {
-        // As in engines: 0 is the usual time.
+        // As in Docker, 0 means the default.
         Some(0) | None => {}
         Some(ms) => *into = ms,
     }
 }
 
-/// A text for a shell, or a list that begins with `NONE`, `CMD` or `CMD-SHELL`.
-fn test(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
+/// Parses `test`: a shell command, or a list that begins with `NONE`, `CMD` or `CMD-SHELL`.
+fn test(at: &Cursor, problems: &mut Problems<'_>) -> Option<Check> {
     let shell = |words: &[String]| Check::Exec {
         command: [&["/bin/sh".to_owned(), "-c".to_owned()], words].concat(),
     };
@@ -123,7 +125,7 @@ fn test(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
     }
 }
 
-fn http(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
+fn http(at: &Cursor, problems: &mut Problems<'_>) -> Option<Check> {
     let (mut port, mut path, mut host_header) = (None, "/".to_owned(), None);
     let (mut headers, mut expect) = (BTreeMap::new(), Vec::new());
     for (key, value) in at.entries(problems) {
@@ -138,7 +140,7 @@ fn http(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
                     let Some(text) = value.text(problems) else { continue };
                     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
                     if name.is_empty() || !name.bytes().all(is_token) {
-                        problems.error(&value, format!("{} is not a valid header name", shown(&name)));
+                        problems.error(&value, format!("{} is not a valid header name", quoted(&name)));
                     } else if is_header_value(&text, &value, problems) {
                         headers.insert(name, text);
                     }
@@ -146,7 +148,7 @@ fn http(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
             }
             "expect" => {
                 let codes = value.one_or_many(problems);
-                let code = |item: &At| u16::try_from(item.number(100, 599, problems)?).ok();
+                let code = |item: &Cursor| u16::try_from(item.number(100, 599, problems)?).ok();
                 expect = codes.iter().filter_map(code).collect();
             }
             _ => unsupported(&value, &key, &[], &["port", "path", "host", "headers", "expect"], problems),
@@ -158,24 +160,24 @@ fn http(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
     Some(Check::Http { port: port?, path, host_header, headers, expect })
 }
 
-fn http_path(at: &At, problems: &mut Problems<'_>) -> Option<String> {
+fn http_path(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
     let path = at.text(problems)?;
     if path.starts_with('/') && path.len() <= 2048 && path.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Some(path);
     }
-    problems.error(at, format!("{} is not a valid path; start it with / and encode spaces", shown(&path)));
+    problems.error(at, format!("{} is not a valid path; start it with / and encode spaces", quoted(&path)));
     None
 }
 
-fn is_header_value(text: &str, at: &At, problems: &mut Problems<'_>) -> bool {
-    let is_good = text.len() <= 4096 && !text.chars().any(char::is_control);
-    if !is_good {
+fn is_header_value(text: &str, at: &Cursor, problems: &mut Problems<'_>) -> bool {
+    let is_valid = text.len() <= 4096 && !text.chars().any(char::is_control);
+    if !is_valid {
         problems.error(at, "a header has control characters or more than 4096 bytes");
     }
-    is_good
+    is_valid
 }
 
-fn tcp(at: &At, problems: &mut Problems<'_>) -> Option<Check> {
+fn tcp(at: &Cursor, problems: &mut Problems<'_>) -> Option<Check> {
     let mut port = None;
     if !at.is_map() {
         return at.port(problems).map(|port| Check::Tcp { port });

@@ -9,10 +9,10 @@ use super::dotenv::{self, Format};
 use super::origin::{self, Origin};
 use super::problem::Problems;
 use super::read::Loader;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{Fallback, merge};
 
-/// How deep includes may be nested.
+/// Maximum nesting depth of includes.
 const MAX_DEPTH: usize = 16;
 
 /// Everything that a document includes, as one tree for the document to be merged over.
@@ -21,8 +21,8 @@ pub(super) fn load(
     document: &Arc<Node>,
     problems: &mut Problems<'_>,
 ) -> Option<Arc<Node>> {
-    let mut all = merge::map(document.place, Vec::new());
-    let list = At::root(Arc::clone(document)).get("include");
+    let mut all = merge::map(document.position, Vec::new());
+    let list = Cursor::root(Arc::clone(document)).get("include");
     for item in list.map(|list| list.items(problems)).unwrap_or_default() {
         // Project-wide settings, host access among them, are for the including file to decide.
         let project = project(loader, &item, problems)?;
@@ -33,7 +33,7 @@ pub(super) fn load(
     Some(all)
 }
 
-fn project(loader: &mut Loader<'_>, item: &At, problems: &mut Problems<'_>) -> Option<Arc<Node>> {
+fn project(loader: &mut Loader<'_>, item: &Cursor, problems: &mut Problems<'_>) -> Option<Arc<Node>> {
     let paths = if item.is_map() {
         item.check_keys(&["path", "project_directory", "env_file"], problems);
         item.get("path").map(|paths| paths.one_or_many(problems)).unwrap_or_default()
@@ -74,7 +74,7 @@ fn project(loader: &mut Loader<'_>, item: &At, problems: &mut Problems<'_>) -> O
 /// Adds the variables of the entry's `env_file`, or of `.env` in its directory. Those of the including project win.
 fn add_variables(
     loader: &mut Loader<'_>,
-    item: &At,
+    item: &Cursor,
     origin: &mut Origin<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<()> {
@@ -87,11 +87,11 @@ fn add_variables(
     let mut values = std::collections::BTreeMap::new();
     for path in paths {
         let text = loader.text(&path, !named.is_empty(), item, problems)?;
-        dotenv::parse_into(&text, Format::Usual, &env, &mut values)
-            .map_err(|error| problems.error(item, format!("{}, {error}", shown(&path))))
+        dotenv::parse_into(&text, Format::Standard, &env, &mut values)
+            .map_err(|error| problems.error(item, format!("{}, {error}", quoted(&path))))
             .ok()?;
         values.extend(origin.variables.as_ref().clone());
-        loader.spend(dotenv::size(&values), item, problems).then_some(())?;
+        loader.charge_budget(dotenv::size(&values), item, problems).then_some(())?;
     }
     origin.variables = Rc::new(values);
     Some(())

@@ -1,53 +1,61 @@
-//! Variables in values, as Compose replaces them: `$VAR`, `${VAR}`, and in braces `:-` `-` (a default), `:?` `?` (an
-//! error) and `:+` `+` (another text), each of which may hold variables itself. `$$` is a dollar. With the colon an
-//! empty variable counts as not set.
+//! Compose variable interpolation: `$VAR` and `${VAR}`, with the modifiers `:-` and `-` (default), `:?` and `?`
+//! (required), and `:+` and `+` (alternative). Modifiers may contain variables. `$$` is a literal dollar sign. With the
+//! colon, an empty variable counts as unset.
 
 use std::collections::BTreeSet;
 
 use super::Lookup;
 
-/// How deep defaults may lie in each other.
+/// Maximum nesting depth of modifiers.
 const MAX_DEPTH: usize = 32;
-/// The longest name of a variable.
+/// Maximum length of a variable name.
 const MAX_NAME: usize = 256;
 
-/// What replacing needs, and what it notes.
-pub(super) struct Replacing<'a> {
+/// Interpolation state.
+pub(super) struct Interpolator<'a> {
     pub(super) env: &'a dyn Lookup,
     /// Variables that were not set and had no default.
     pub(super) unset: BTreeSet<String>,
-    /// How many more bytes may be written.
+    /// Remaining output budget, in bytes.
     pub(super) budget: usize,
 }
 
-/// A text cut into what stands there and what is to be replaced.
+/// A token of the input: literal text or a variable reference.
 #[derive(Debug, PartialEq, Eq)]
 enum Part<'t> {
     Text(&'t str),
     Dollar,
-    Variable { name: &'t str, then: Then<'t> },
+    Variable { name: &'t str, modifier: Modifier<'t> },
 }
 
-/// What to do with a variable.
+/// The modifier of a variable reference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Then<'t> {
-    /// Its value.
+enum Modifier<'t> {
     Value,
-    /// Its value, or this when it is not set.
-    Default { word: &'t str, also_empty: bool },
-    /// Its value, or an error with this text when it is not set.
-    Require { word: &'t str, also_empty: bool },
-    /// This when it is set, else nothing.
-    Instead { word: &'t str, also_empty: bool },
+    /// Falls back to `word` if the variable is unset.
+    Default {
+        word: &'t str,
+        also_empty: bool,
+    },
+    /// Fails with the message `word` if the variable is unset.
+    Require {
+        word: &'t str,
+        also_empty: bool,
+    },
+    /// Expands to `word` if the variable is set, and to nothing otherwise.
+    Alternative {
+        word: &'t str,
+        also_empty: bool,
+    },
 }
 
-impl Replacing<'_> {
-    /// The text with its variables replaced. The error is a sentence.
-    pub(super) fn text(&mut self, text: &str) -> Result<String, String> {
-        self.nested(text, 0)
+impl Interpolator<'_> {
+    /// Interpolates `text`. The error is a user-facing message.
+    pub(super) fn expand(&mut self, text: &str) -> Result<String, String> {
+        self.expand_nested(text, 0)
     }
 
-    fn nested(&mut self, text: &str, depth: usize) -> Result<String, String> {
+    fn expand_nested(&mut self, text: &str, depth: usize) -> Result<String, String> {
         if self.budget == 0 {
             return Err(too_long());
         }
@@ -60,8 +68,8 @@ impl Replacing<'_> {
             match part {
                 Part::Text(text) => self.write(&mut out, text)?,
                 Part::Dollar => self.write(&mut out, "$")?,
-                Part::Variable { name, then } => {
-                    let value = self.value(name, then, depth)?;
+                Part::Variable { name, modifier } => {
+                    let value = self.value(name, modifier, depth)?;
                     self.write(&mut out, &value)?;
                 }
             }
@@ -70,35 +78,37 @@ impl Replacing<'_> {
         Ok(out)
     }
 
-    fn value(&mut self, name: &str, then: Then<'_>, depth: usize) -> Result<String, String> {
+    fn value(&mut self, name: &str, modifier: Modifier<'_>, depth: usize) -> Result<String, String> {
         let value = self.env.get(name);
-        let counts = |value: &String, also_empty: bool| !(also_empty && value.is_empty());
-        match then {
-            Then::Value => Ok(value.unwrap_or_else(|| {
+        let is_set = |value: &String, also_empty: bool| !(also_empty && value.is_empty());
+        match modifier {
+            Modifier::Value => Ok(value.unwrap_or_else(|| {
                 self.unset.insert(name.to_owned());
                 String::new()
             })),
-            Then::Default { word, also_empty } => match value.filter(|value| counts(value, also_empty)) {
+            Modifier::Default { word, also_empty } => match value.filter(|value| is_set(value, also_empty)) {
                 Some(value) => Ok(value),
-                None => self.nested(word, depth + 1),
+                None => self.expand_nested(word, depth + 1),
             },
-            Then::Require { word, also_empty } => match value.filter(|value| counts(value, also_empty)) {
+            Modifier::Require { word, also_empty } => match value.filter(|value| is_set(value, also_empty)) {
                 Some(value) => Ok(value),
                 None => {
-                    let reason = self.nested(word, depth + 1)?;
+                    let reason = self.expand_nested(word, depth + 1)?;
                     let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
                     Err(format!("the variable {name} must be set{reason}"))
                 }
             },
-            Then::Instead { word, also_empty } => match value.filter(|value| counts(value, also_empty)) {
-                Some(_) => self.nested(word, depth + 1),
-                None => Ok(String::new()),
-            },
+            Modifier::Alternative { word, also_empty } => {
+                match value.filter(|value| is_set(value, also_empty)) {
+                    Some(_) => self.expand_nested(word, depth + 1),
+                    None => Ok(String::new()),
+                }
+            }
         }
     }
 
     fn write(&mut self, out: &mut String, text: &str) -> Result<(), String> {
-        // Once it is used up nothing more is read, so that hostile texts end quickly.
+        // An exhausted budget stops all further expansion, so that hostile input fails fast.
         self.budget = self.budget.saturating_sub(text.len());
         if self.budget == 0 && !text.is_empty() {
             return Err(too_long());
@@ -112,7 +122,7 @@ fn too_long() -> String {
     format!("interpolation produces more than {} bytes of text", super::MAX_EXPANDED)
 }
 
-/// The next part of a text and what follows it; `None` at its end.
+/// Returns the next token and the remaining input, or `None` at the end.
 fn next(text: &str) -> Result<Option<(Part<'_>, &str)>, String> {
     let Some(dollar) = text.find('$') else {
         return Ok((!text.is_empty()).then_some((Part::Text(text), "")));
@@ -130,41 +140,43 @@ fn next(text: &str) -> Result<Option<(Part<'_>, &str)>, String> {
     }
     match name(after) {
         ("", _) => Ok(Some((Part::Dollar, after))),
-        (name, after) => Ok(Some((Part::Variable { name: checked(name)?, then: Then::Value }, after))),
+        (name, after) => {
+            Ok(Some((Part::Variable { name: check_name_length(name)?, modifier: Modifier::Value }, after)))
+        }
     }
 }
 
-/// A text that begins with `${`.
+/// Parses a reference that begins with `${`.
 fn braced(text: &str) -> Result<(Part<'_>, &str), String> {
-    let end = closing(text).ok_or_else(|| format!("{} has no closing brace", start(text)))?;
+    let end = closing_brace(text).ok_or_else(|| format!("{} has no closing brace", excerpt(text)))?;
     let (inner, after) = (&text[2..end], &text[end + 1..]);
     let (name, operation) = name(inner);
     if name.is_empty() {
-        return Err(format!("{} has no variable name; write $$ for a literal dollar sign", start(text)));
+        return Err(format!("{} has no variable name; write $$ for a literal dollar sign", excerpt(text)));
     }
     let (also_empty, plain) = match operation.strip_prefix(':') {
         Some(plain) => (true, plain),
         None => (false, operation),
     };
     let word = plain.get(1..).unwrap_or("");
-    let then = match plain.as_bytes().first() {
-        None if !also_empty => Then::Value,
-        Some(b'-') => Then::Default { word, also_empty },
-        Some(b'?') => Then::Require { word, also_empty },
-        Some(b'+') => Then::Instead { word, also_empty },
+    let modifier = match plain.as_bytes().first() {
+        None if !also_empty => Modifier::Value,
+        Some(b'-') => Modifier::Default { word, also_empty },
+        Some(b'?') => Modifier::Require { word, also_empty },
+        Some(b'+') => Modifier::Alternative { word, also_empty },
         None | Some(_) => {
             return Err(format!(
                 "{} is not a valid variable: after the name comes one of :- - :? ? :+ + or the closing brace",
-                start(text)
+                excerpt(text)
             ));
         }
     };
-    Ok((Part::Variable { name: checked(name)?, then }, after))
+    Ok((Part::Variable { name: check_name_length(name)?, modifier }, after))
 }
 
-/// Where the brace closes that a text begins with. As in Compose, braces nest, the character after an opening one is
-/// not counted, and the last brace of the line closes what is unbalanced.
-fn closing(text: &str) -> Option<usize> {
+/// Finds the brace that closes the leading `${`. As in Compose, braces nest, the character after an opening one is
+/// skipped, and the last brace of the line closes an unbalanced reference.
+fn closing_brace(text: &str) -> Option<usize> {
     let (mut depth, mut last, mut is_skipped) = (0_usize, None, false);
     for (index, byte) in text.bytes().enumerate() {
         match byte {
@@ -191,14 +203,14 @@ fn name(text: &str) -> (&str, &str) {
     text.split_at(length)
 }
 
-fn checked(name: &str) -> Result<&str, String> {
+fn check_name_length(name: &str) -> Result<&str, String> {
     if name.len() > MAX_NAME {
         return Err(format!("a variable name exceeds {MAX_NAME} characters"));
     }
     Ok(name)
 }
 
-fn start(text: &str) -> String {
+fn excerpt(text: &str) -> String {
     let short: String = text.chars().take(24).collect();
     format!("{short:?}")
 }
@@ -216,15 +228,15 @@ mod tests {
             .collect()
     }
 
-    fn tried(text: &str) -> Result<(String, Vec<String>), String> {
+    fn try_expand(text: &str) -> Result<(String, Vec<String>), String> {
         let env = env();
-        let mut replacing = Replacing { env: &env, unset: BTreeSet::new(), budget: 10_000 };
-        let text = replacing.text(text)?;
-        Ok((text, replacing.unset.into_iter().collect()))
+        let mut interpolator = Interpolator { env: &env, unset: BTreeSet::new(), budget: 10_000 };
+        let text = interpolator.expand(text)?;
+        Ok((text, interpolator.unset.into_iter().collect()))
     }
 
-    fn replaced(text: &str) -> String {
-        tried(text).unwrap_or_else(|error| panic!("{text}: {error}")).0
+    fn expand(text: &str) -> String {
+        try_expand(text).unwrap_or_else(|error| panic!("{text}: {error}")).0
     }
 
     #[test]
@@ -259,27 +271,27 @@ mod tests {
             ("$DOLLAR", "$SET"),
             ("ö$SET", "övalue"),
         ] {
-            assert_eq!(replaced(text), result, "{text}");
+            assert_eq!(expand(text), result, "{text}");
         }
     }
 
     #[test]
-    fn what_is_not_set_is_empty_and_noted() {
-        assert_eq!(tried("a${NONE}b$OTHER"), Ok(("ab".to_owned(), vec!["NONE".into(), "OTHER".into()])));
-        assert_eq!(tried("${EMPTY}${NONE:-}"), Ok((String::new(), vec![])));
+    fn unset_variables_are_empty_and_recorded() {
+        assert_eq!(try_expand("a${NONE}b$OTHER"), Ok(("ab".to_owned(), vec!["NONE".into(), "OTHER".into()])));
+        assert_eq!(try_expand("${EMPTY}${NONE:-}"), Ok((String::new(), vec![])));
     }
 
     #[test]
-    fn what_is_required_is_asked_for_in_the_files_words() {
-        let error = |text: &str| tried(text).unwrap_err();
+    fn required_variable_error_includes_custom_message() {
+        let error = |text: &str| try_expand(text).unwrap_err();
         assert_eq!(error("${NONE:?say $SET}"), "the variable NONE must be set: say value");
         assert_eq!(error("${EMPTY:?}"), "the variable EMPTY must be set");
         assert_eq!(error("${NONE?x}"), "the variable NONE must be set: x");
     }
 
     #[test]
-    fn what_is_no_variable_is_refused() {
-        let error = |text: &str| tried(text).unwrap_err();
+    fn rejects_malformed_variables() {
+        let error = |text: &str| try_expand(text).unwrap_err();
         assert_eq!(error("${A"), "\"${A\" has no closing brace");
         assert_eq!(error("${}"), "\"${}\" has no variable name; write $$ for a literal dollar sign");
         for text in ["${A b}", "${A!x}", "${A:}", "${A:x}", "${A.b}", "${Aö}"] {
@@ -288,10 +300,10 @@ mod tests {
     }
 
     #[test]
-    fn hostile_texts_end_quickly() {
+    fn hostile_input_fails_fast() {
         let deep = "${A:-".repeat(100) + &"}".repeat(100);
-        assert!(tried(&deep).unwrap_err().contains("32 deep"));
-        assert!(tried(&"$SET".repeat(5_000)).unwrap_err().contains("bytes of text"));
-        assert!(tried(&format!("${}", "A".repeat(300))).unwrap_err().contains("256"));
+        assert!(try_expand(&deep).unwrap_err().contains("32 deep"));
+        assert!(try_expand(&"$SET".repeat(5_000)).unwrap_err().contains("bytes of text"));
+        assert!(try_expand(&format!("${}", "A".repeat(300))).unwrap_err().contains("256"));
     }
 }

@@ -9,13 +9,13 @@ use model::service::{JobSpec, Overlap};
 use super::problem::Problems;
 use super::process;
 use super::service::check_name;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 
-/// The most jobs of a service.
+/// Maximum number of jobs per service.
 const MAX_JOBS: usize = 100;
 
 /// Reads the jobs of a service.
-pub(super) fn read(service: &At, problems: &mut Problems<'_>) -> BTreeMap<String, JobSpec> {
+pub(super) fn read(service: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, JobSpec> {
     let Some(at) = service.get("x-muster").and_then(|it| it.get("jobs")) else { return BTreeMap::new() };
     let entries = at.entries(problems);
     if entries.len() > MAX_JOBS {
@@ -29,7 +29,7 @@ pub(super) fn read(service: &At, problems: &mut Problems<'_>) -> BTreeMap<String
     jobs.collect()
 }
 
-fn job(at: &At, problems: &mut Problems<'_>) -> JobSpec {
+fn job(at: &Cursor, problems: &mut Problems<'_>) -> JobSpec {
     at.check_keys(
         &["command", "pre_deploy", "schedule", "timezone", "overlap", "catch_up", "timeout"],
         problems,
@@ -56,7 +56,7 @@ fn job(at: &At, problems: &mut Problems<'_>) -> JobSpec {
 }
 
 pub(super) fn choice<T: Copy>(
-    at: Option<At>,
+    at: Option<Cursor>,
     choices: &[(&str, T)],
     problems: &mut Problems<'_>,
 ) -> Option<T> {
@@ -65,7 +65,7 @@ pub(super) fn choice<T: Copy>(
     let found = choices.iter().find(|(name, _)| *name == text).map(|(_, value)| *value);
     if found.is_none() {
         let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
-        problems.error(&at, format!("invalid value {}; use one of {}", shown(&text), names.join(", ")));
+        problems.error(&at, format!("invalid value {}; use one of {}", quoted(&text), names.join(", ")));
     }
     found
 }

@@ -1,111 +1,111 @@
-//! What Compose knows and Muster does not run, with the reason and what to do instead. A key that is in no table and
-//! read by no module is not known at all.
+//! Compose keys that Muster does not support, each with the reason and an alternative. A key that is in no table and
+//! read by no module is unknown.
 
-/// What is said of a key that is not read.
+/// How an unsupported key is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Said {
-    /// The file is refused.
-    Refused(&'static str),
-    /// Nothing is lost by leaving it out; the text says so.
-    Harmless(&'static str),
-    /// Nothing needs to be said.
-    Fine,
+pub(super) enum KeyPolicy {
+    /// Fails with this error.
+    Reject(&'static str),
+    /// Ignored with this warning.
+    Warn(&'static str),
+    /// Ignored silently.
+    Ignore,
 }
 
-use Said::{Fine, Harmless, Refused};
+use KeyPolicy::{Ignore, Reject, Warn};
 
-type Table = &'static [(&'static str, Said)];
+type Table = &'static [(&'static str, KeyPolicy)];
 
 const HOOK: &str = "lifecycle hooks are not supported; use the entrypoint or a one-shot service";
 const MAC_ADDRESS: &str = "ignored: the engine assigns MAC addresses";
 pub(super) const IPV4_ONLY: &str = "ignored: project networks are IPv4 only";
 
-/// Keys of a service that Muster does not run.
+/// Unsupported service keys.
 pub(super) const SERVICE: Table = &[
-    ("attach", Fine),
-    ("credential_spec", Harmless("ignored: it only applies to Windows containers")),
-    ("develop", Harmless("ignored: it only applies to `docker compose watch`")),
-    ("external_links", Harmless("ignored; use an external network to reach another project by name")),
-    ("mac_address", Harmless(MAC_ADDRESS)),
-    ("models", Refused("models are not supported; run the model server as a service")),
-    ("post_start", Refused(HOOK)),
-    ("pre_start", Refused(HOOK)),
-    ("pre_stop", Refused(HOOK)),
-    ("provider", Refused("provider plugins are not supported; use a service with an image")),
-    ("pull_refresh_after", Harmless("ignored; use pull_policy: always")),
+    ("attach", Ignore),
+    ("credential_spec", Warn("ignored: it only applies to Windows containers")),
+    ("develop", Warn("ignored: it only applies to `docker compose watch`")),
+    ("external_links", Warn("ignored; use an external network to reach another project by name")),
+    ("mac_address", Warn(MAC_ADDRESS)),
+    ("models", Reject("models are not supported; run the model server as a service")),
+    ("post_start", Reject(HOOK)),
+    ("pre_start", Reject(HOOK)),
+    ("pre_stop", Reject(HOOK)),
+    ("provider", Reject("provider plugins are not supported; use a service with an image")),
+    ("pull_refresh_after", Warn("ignored; use pull_policy: always")),
 ];
 
-/// Keys at the top of a file.
+/// Top-level keys.
 pub(super) const TOP: Table =
-    &[("include", Fine), ("models", Refused("models are not supported")), ("version", Fine)];
+    &[("include", Ignore), ("models", Reject("models are not supported")), ("version", Ignore)];
 
 /// Keys of `deploy:`.
 pub(super) const DEPLOY: Table = &[
-    ("labels", Harmless("service labels are not stored; use the service's labels: for container labels")),
-    ("rollback_config", Harmless("a failed update keeps the old replicas, so there is nothing to roll back")),
+    ("labels", Warn("service labels are not stored; use the service's labels: for container labels")),
+    ("rollback_config", Warn("a failed update keeps the old replicas, so there is nothing to roll back")),
 ];
 
 /// Keys of `deploy.update_config:`.
 pub(super) const UPDATE: Table = &[
-    ("delay", Harmless("each replica is updated as soon as the previous one is ready")),
-    ("failure_action", Harmless("a failed update always stops and keeps the old replicas")),
-    ("max_failure_ratio", Harmless("the update stops at the first failed replica")),
-    ("monitor", Harmless("a replica is monitored until it is ready; set the timeout with x-muster.deadline")),
-    ("parallelism", Harmless("replicas are updated one at a time")),
+    ("delay", Warn("each replica is updated as soon as the previous one is ready")),
+    ("failure_action", Warn("a failed update always stops and keeps the old replicas")),
+    ("max_failure_ratio", Warn("the update stops at the first failed replica")),
+    ("monitor", Warn("a replica is monitored until it is ready; set the timeout with x-muster.deadline")),
+    ("parallelism", Warn("replicas are updated one at a time")),
 ];
 
 /// Keys of `deploy.placement:`.
 pub(super) const PLACEMENT: Table = &[
-    ("max_replicas_per_node", Harmless("ignored; use x-muster.placement.spread: host")),
-    ("preferences", Harmless("ignored; use x-muster.placement.spread")),
+    ("max_replicas_per_node", Warn("ignored; use x-muster.placement.spread: host")),
+    ("preferences", Warn("ignored; use x-muster.placement.spread")),
 ];
 
-/// Keys of a network at the top.
+/// Keys of a top-level network.
 pub(super) const NETWORK: Table = &[
-    ("attachable", Fine),
-    ("enable_ipv6", Harmless(IPV4_ONLY)),
-    ("labels", Harmless("ignored: networks have no labels")),
+    ("attachable", Ignore),
+    ("enable_ipv6", Warn(IPV4_ONLY)),
+    ("labels", Warn("ignored: networks have no labels")),
 ];
 
 /// Keys of a network's `ipam` and of its pools.
 pub(super) const IPAM: Table = &[
-    ("aux_addresses", Harmless("ignored: only the gateway and ipv4_address reserve addresses")),
-    ("ip_range", Harmless("ignored: addresses are assigned from the whole subnet")),
-    ("options", Harmless("ignored: the default IPAM driver has no options")),
+    ("aux_addresses", Warn("ignored: only the gateway and ipv4_address reserve addresses")),
+    ("ip_range", Warn("ignored: addresses are assigned from the whole subnet")),
+    ("options", Warn("ignored: the default IPAM driver has no options")),
 ];
 
 /// Keys of a service's network.
 pub(super) const ATTACHMENT: Table = &[
-    ("driver_opts", Harmless("ignored: endpoint options are not applied")),
-    ("gw_priority", Harmless("ignored: the engine chooses the default gateway")),
-    ("interface_name", Harmless("ignored: the engine names interfaces")),
-    ("ipv6_address", Harmless(IPV4_ONLY)),
-    ("link_local_ips", Harmless("ignored: link-local addresses are not assigned")),
-    ("mac_address", Harmless(MAC_ADDRESS)),
-    ("priority", Harmless("all networks are attached at once")),
+    ("driver_opts", Warn("ignored: endpoint options are not applied")),
+    ("gw_priority", Warn("ignored: the engine chooses the default gateway")),
+    ("interface_name", Warn("ignored: the engine names interfaces")),
+    ("ipv6_address", Warn(IPV4_ONLY)),
+    ("link_local_ips", Warn("ignored: link-local addresses are not assigned")),
+    ("mac_address", Warn(MAC_ADDRESS)),
+    ("priority", Warn("all networks are attached at once")),
 ];
 
-/// Keys of a volume at the top.
-pub(super) const VOLUME: Table = &[("labels", Harmless("ignored: volumes have no labels"))];
+/// Keys of a top-level volume.
+pub(super) const VOLUME: Table = &[("labels", Warn("ignored: volumes have no labels"))];
 
-/// Keys of a secret or configuration at the top, beside what says where it is.
+/// Keys of a top-level secret or config, other than its source.
 pub(super) const FILE: Table = &[
-    ("driver", Refused("only applies to Swarm; use file: or set the secret with muster secrets set")),
-    ("driver_opts", Refused("only applies to Swarm; remove it")),
-    ("labels", Harmless("labels are not stored")),
-    ("template_driver", Refused("only applies to Swarm; remove it")),
+    ("driver", Reject("only applies to Swarm; use file: or set the secret with muster secrets set")),
+    ("driver_opts", Reject("only applies to Swarm; remove it")),
+    ("labels", Warn("labels are not stored")),
+    ("template_driver", Reject("only applies to Swarm; remove it")),
 ];
 
 /// Keys of a port's long form.
-pub(super) const PORT: Table = &[("app_protocol", Fine), ("mode", Fine), ("name", Fine)];
+pub(super) const PORT: Table = &[("app_protocol", Ignore), ("mode", Ignore), ("name", Ignore)];
 
 /// Keys of a volume's long form.
-pub(super) const MOUNT: Table = &[("consistency", Fine)];
+pub(super) const MOUNT: Table = &[("consistency", Ignore)];
 
-/// Keys of a limit of resources.
-pub(super) const RESOURCES: Table = &[("generic_resources", Harmless("ignored: it only applies to Swarm"))];
+/// Keys of a resource limit or reservation.
+pub(super) const RESOURCES: Table = &[("generic_resources", Warn("ignored: it only applies to Swarm"))];
 
-/// Keys of a service that are read, for slips.
+/// Supported service keys, for typo suggestions.
 pub(super) const KNOWN: [&str; 47] = [
     "build",
     "cap_add",
@@ -156,12 +156,12 @@ pub(super) const KNOWN: [&str; 47] = [
     "x-muster",
 ];
 
-/// For a key that no table has and nothing reads.
-pub(super) fn of(table: Table, key: &str) -> Option<Said> {
-    table.iter().find(|(name, _)| *name == key).map(|(_, said)| *said)
+/// Looks up the policy for an unsupported key.
+pub(super) fn lookup(table: Table, key: &str) -> Option<KeyPolicy> {
+    table.iter().find(|(name, _)| *name == key).map(|(_, policy)| *policy)
 }
 
-/// The known key that a text is most likely meant to be.
+/// Returns the closest known key, for typo suggestions.
 pub(super) fn similar<'k>(key: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     if key.len() > 40 {
         return None;
@@ -171,7 +171,7 @@ pub(super) fn similar<'k>(key: &str, known: impl IntoIterator<Item = &'k str>) -
     distances.filter(|(distance, _)| *distance <= allowed).min().map(|(_, name)| name)
 }
 
-/// How many letters must be changed, added or left out.
+/// Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_is_recognised() {
+    fn suggests_key_for_typo() {
         let known = ["image", "ports", "environment", "init"];
         assert_eq!(similar("enviroment", known), Some("environment"));
         assert_eq!(similar("port", known), Some("ports"));

@@ -1,10 +1,9 @@
-//! Compose files: read as the Compose specification has it, and turned into what Muster stores, [`model::service`].
-//! What Muster does not run is named with its line and with what to do about it; nothing is ignored in silence. Pure:
-//! files and variables come in as arguments, paths stay names.
+//! Parses Compose files according to the Compose specification and converts them to `model::service` types. Unsupported
+//! keys are reported with their line and a suggested fix. The crate does no I/O: files and variables are arguments, and
+//! paths are never opened.
 //!
-//! Reading order: [`parse`] here; `read` (text, variables, `extends`, several files: one tree); `walk`, the way through
-//! that tree; `whole`, `service` and `keys`, and a module for each of the larger parts; `check`, which looks across
-//! services.
+//! Reading order: `parse` here; `read` (merges files, variables and `extends` into one tree); `walk` (traverses that
+//! tree); `project`, `service` and `keys`, plus one module per larger section; `check` (project-wide validation).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -48,22 +47,22 @@ pub use build::{Build, Builder};
 pub use problem::{Priority, Problem, Severity};
 pub use values::bytes as parse_size;
 
-/// The longest text of a file, in bytes.
+/// Maximum file size, in bytes.
 pub const MAX_TEXT: usize = 1 << 20;
-/// The most files of a project.
+/// Maximum number of files per project.
 pub const MAX_FILES: usize = 16;
-/// The most files of a project with those that `include` and `extends` name.
+/// Maximum number of files per project, including those loaded by `include` and `extends`.
 const MAX_LOADED: u16 = 512;
-/// The most services of a project.
+/// Maximum number of services per project.
 pub const MAX_SERVICES: usize = 200;
-/// The most published ports of a service.
+/// Maximum number of published ports per service.
 pub const MAX_PORTS: usize = 4096;
-/// The longest value of a variable, and the most text that variables and aliases may make of the files, in bytes.
+/// Maximum size of a variable's value, and of the files after expanding variables and aliases, in bytes.
 pub const MAX_EXPANDED: usize = 8 << 20;
 
-/// Where values of variables come from.
+/// A source of variable values.
 pub trait Lookup {
-    /// The value, `None` when the variable is not set.
+    /// Returns the value, or `None` if the variable is unset.
     fn get(&self, name: &str) -> Option<String>;
 }
 
@@ -91,55 +90,52 @@ impl Lookup for Fallback<'_> {
 /// A Compose file.
 #[derive(Debug, Clone, Copy)]
 pub struct SourceFile<'a> {
-    /// The name that problems give it.
+    /// The file name shown in diagnostics.
     pub name: &'a str,
-    /// What it says.
     pub text: &'a str,
 }
 
-/// What a project is read from.
+/// The input for parsing a project.
 #[derive(Clone, Copy)]
 pub struct Input<'a> {
-    /// The files, each over those before it.
+    /// The files, in override order.
     pub files: &'a [SourceFile<'a>],
     /// Values of variables.
     pub env: &'a dyn Lookup,
-    /// Profiles that are on; `*`: all.
+    /// Enabled profiles; `*` enables all.
     pub profiles: &'a [String],
-    /// The project's name; before the files' own `name:`.
+    /// The project name. Takes precedence over `name:` in the files.
     pub project: Option<&'a str>,
-    /// The text of each file that `env_file`, `label_file`, `include` or `extends` names, by its path from the project
-    /// directory.
+    /// Contents of each file referenced by `env_file`, `label_file`, `include` or `extends`, by path relative to the
+    /// project directory.
     pub env_files: &'a dyn Lookup,
 }
 
-/// What Compose files say.
+/// A parsed Compose project.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Project {
-    /// Its name, see [`model::service::is_name`].
+    /// The project name; see `model::service::is_name`.
     pub name: String,
-    /// The services whose profiles are on, by name.
+    /// Services enabled by the active profiles, sorted by name.
     pub services: Vec<Service>,
-    /// The networks that they use, by name.
+    /// Networks in use, sorted by name.
     pub networks: Vec<NetworkSpec>,
-    /// The volumes that they use, by name.
+    /// Volumes in use, sorted by name.
     pub volumes: Vec<VolumeSpec>,
-    /// The secrets that they use, by name.
+    /// Secrets in use, sorted by name.
     pub secrets: Vec<Secret>,
-    /// The configurations that they use, by name.
+    /// Configs in use, sorted by name.
     pub configs: Vec<Config>,
     /// Where its images are built and pushed.
     pub builder: Builder,
-    /// What somebody should look at, the most serious first.
+    /// Warnings, most serious first.
     pub warnings: Vec<Problem>,
 }
 
 /// A service of a project.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
-    /// Its name.
     pub name: String,
-    /// What it runs.
     pub spec: ServiceSpec,
     /// How its image is built. Without `image:`, the spec has the name that Compose would give the image.
     pub build: Option<Build>,
@@ -149,9 +145,9 @@ pub struct Service {
     pub explicit_order: bool,
     /// The dependencies whose update restarts it (`depends_on.restart`).
     pub restart_with: Vec<String>,
-    /// The file that names it last.
+    /// The last file that defines the service.
     pub file: String,
-    /// Where, from 1.
+    /// 1-based line number in `file`.
     pub line: u32,
 }
 
@@ -160,87 +156,84 @@ pub struct Service {
 pub struct Secret {
     /// Its name in the project.
     pub name: String,
-    /// Where its content is.
     pub source: SecretSource,
 }
 
-/// Where a secret's content is.
+/// The source of a secret's content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SecretSource {
-    /// In a file, with the path as it was written.
+    /// A file, with the path as written.
     File(String),
-    /// In a variable of whoever deploys.
+    /// An environment variable of the deploying client.
     Variable(String),
-    /// The control plane has it under this name.
+    /// A secret stored in the control plane under this name.
     Stored(String),
 }
 
-/// A file with a configuration that services mount.
+/// A config file that services mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// Its name in the project.
     pub name: String,
-    /// Where its content is.
     pub source: ConfigSource,
 }
 
-/// Where a configuration's content is.
+/// The source of a config's content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigSource {
-    /// In a file, with the path as it was written.
+    /// A file, with the path as written.
     File(String),
-    /// Here.
+    /// Inline content.
     Content(String),
 }
 
-/// A file that Compose files name, for the caller to read.
+/// A file referenced by the Compose files, for the caller to read.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
-    /// The path as it was written, variables replaced.
+    /// The path as written, after interpolation.
     pub path: String,
-    /// What it is for.
     pub kind: ReferenceKind,
-    /// Whether it must be there.
+    /// Whether the file must exist.
     pub required: bool,
-    /// Where it is named, such as `compose.yaml:3:5`, for who cannot find it.
-    pub named_at: String,
+    /// Location of the reference, such as `compose.yaml:3:5`, for error messages.
+    pub location: String,
 }
 
-/// What a file is for.
+/// The purpose of a referenced file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReferenceKind {
     /// Environment variables, for [`Input::env_files`].
     EnvFile,
     /// The content of a secret.
     Secret,
-    /// The content of a configuration.
+    /// The content of a config.
     Config,
 }
 
-/// Reads Compose files. On failure all problems are told, errors and warnings, in the order of files and lines.
+/// Parses Compose files. On failure, returns all errors and warnings in file and line order.
 pub fn parse(input: &Input<'_>) -> Result<Project, Vec<Problem>> {
     let mut problems = problem::Problems::new(input.files);
-    let env_files = environment::EnvFiles::Given(input.env_files);
+    let env_files = environment::EnvFiles::Provided(input.env_files);
     match whole::project(input, &env_files, &mut problems) {
         Some(project) if !problems.has_errors() => Ok(Project { warnings: problems.into_list(), ..project }),
         Some(_) | None => Err(problems.into_list()),
     }
 }
 
-/// Lists the files that services whose profiles are on refer to. It fails as [`parse`] does.
+/// Lists the files that enabled services reference. Fails as `parse` does.
 pub fn references(input: &Input<'_>) -> Result<Vec<Reference>, Vec<Problem>> {
     let mut problems = problem::Problems::new(input.files);
-    let wanted = environment::EnvFiles::Wanted(std::cell::RefCell::new(BTreeMap::new()));
-    let project = match whole::project(input, &wanted, &mut problems) {
+    let recorder = environment::EnvFiles::Recording(std::cell::RefCell::new(BTreeMap::new()));
+    let project = match whole::project(input, &recorder, &mut problems) {
         Some(project) if !problems.has_errors() => project,
         Some(_) | None => return Err(problems.into_list()),
     };
-    let mut list: BTreeSet<Reference> = wanted.into_references().into_iter().collect();
+    let mut list: BTreeSet<Reference> = recorder.into_references().into_iter().collect();
     let root = read::tree(input, &mut problems);
     let file = |path: &str, kind, keys: [&str; 2]| {
         let at = keys.iter().try_fold(root.clone()?, |at, key| at.get(key))?;
-        let named_at = problems.shown_place(at.get("file")?.place);
-        Some(Reference { path: path.to_owned(), kind, required: true, named_at })
+        let location = problems.format_place(at.get("file")?.place);
+        Some(Reference { path: path.to_owned(), kind, required: true, location })
     };
     list.extend(project.secrets.iter().filter_map(|secret| match &secret.source {
         SecretSource::File(path) => file(path, ReferenceKind::Secret, ["secrets", &secret.name]),
@@ -259,18 +252,20 @@ pub fn declared_name(input: &Input<'_>) -> Option<String> {
     if model::service::is_name(&name) { Some(name) } else { project_name(&name).or(Some(name)) }
 }
 
-/// The profiles that services of the files have; none when the files cannot be read: [`parse`] says why.
+/// Returns the profiles that the services declare, or none if the files are invalid; `parse` reports why.
 pub fn profiles(input: &Input<'_>) -> BTreeSet<String> {
     whole::profiles(input)
 }
 
-/// A name for a project from the name of its directory, as Compose makes it: lower case, without what a name cannot
-/// have. `None` when nothing is left.
+/// Derives a project name from a directory name as Compose does: lowercased, with invalid characters removed. Returns
+/// `None` if nothing remains.
 pub fn project_name(directory: &str) -> Option<String> {
-    let kept = directory.chars().map(|c| c.to_ascii_lowercase());
-    let kept: String =
-        kept.filter(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '_' | '-')).collect();
-    let name: String = kept.trim_start_matches(['_', '-']).chars().take(model::service::MAX_NAME).collect();
+    let normalized = directory.chars().map(|c| c.to_ascii_lowercase());
+    let normalized: String = normalized
+        .filter(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '_' | '-'))
+        .collect();
+    let name: String =
+        normalized.trim_start_matches(['_', '-']).chars().take(model::service::MAX_NAME).collect();
     let name = name.trim_end_matches(['_', '-']);
     (!name.is_empty()).then(|| name.to_owned())
 }

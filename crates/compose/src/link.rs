@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use model::service::{Condition, Mount, MountSource, Order, Restart, VolumeSpec};
 use serde_json::json;
 
-use super::check::Known;
+use super::check::Declarations;
 use super::problem::Problems;
-use super::service::{Read, Use, UseKind};
+use super::service::{ParsedService, Use, UseKind};
 use super::{deploy, engine, mounts, networks};
 
 /// The services of a project; `None` for those that their profiles disable.
-type Services = BTreeMap<String, Option<Read>>;
+type Services = BTreeMap<String, Option<ParsedService>>;
 
 /// Applies all of these keys. Unknown services and cycles are left for `check` to report.
 pub(super) fn services(
     project: &str,
     services: &mut Services,
-    known: &mut Known,
+    known: &mut Declarations,
     problems: &mut Problems<'_>,
 ) {
     namespaces(project, services, problems);
@@ -31,7 +31,8 @@ pub(super) fn services(
     }
     for read in services.values_mut().flatten() {
         if joined.contains(&read.name) {
-            (read.spec.update.order, read.explicit_order) = (Order::StopFirst, true);
+            read.spec.update.order = Order::StopFirst;
+            read.explicit_order = true;
         }
         let is_awaited =
             |condition| awaited.iter().any(|it| it.service == read.name && it.condition == condition);
@@ -75,7 +76,7 @@ fn namespaces(project: &str, services: &mut Services, problems: &mut Problems<'_
             let mode = at.node.text().unwrap_or_default();
             if let Some(name) = by_container.get(mode).map(String::as_str).or(mode.strip_prefix("service:")) {
                 engine::add(&mut read.spec.container.engine, field, json!(format!("service:{name}")));
-                read.uses.push(deploy::depend(
+                read.uses.push(deploy::add_dependency(
                     name,
                     Condition::Started,
                     true,
@@ -88,7 +89,7 @@ fn namespaces(project: &str, services: &mut Services, problems: &mut Problems<'_
 }
 
 /// The services that `volumes_from` names, and whether each is mounted read-only.
-fn volume_sources(read: &mut Read, problems: &mut Problems<'_>) -> Vec<(String, bool)> {
+fn volume_sources(read: &mut ParsedService, problems: &mut Problems<'_>) -> Vec<(String, bool)> {
     let mut sources = Vec::new();
     let list = read.at.get("volumes_from").filter(|at| !deploy::has_too_many(at, problems));
     for item in list.map(|at| at.items(problems)).unwrap_or_default() {
@@ -102,7 +103,13 @@ fn volume_sources(read: &mut Read, problems: &mut Problems<'_>) -> Vec<(String, 
             &item,
             "volumes that only the image declares are not shared; list them under that service's volumes",
         );
-        read.uses.push(deploy::depend(name, Condition::Started, true, &item, &mut read.spec.depends_on));
+        read.uses.push(deploy::add_dependency(
+            name,
+            Condition::Started,
+            true,
+            &item,
+            &mut read.spec.depends_on,
+        ));
         sources.push((name.to_owned(), mode.split(',').any(|option| option == "ro")));
     }
     sources
@@ -113,7 +120,7 @@ fn copy_mounts(
     from: &str,
     to: &str,
     read_only: bool,
-    known: &mut Known,
+    known: &mut Declarations,
     problems: &mut Problems<'_>,
 ) {
     let Some(Some(source)) = services.get_mut(from) else { return };

@@ -1,54 +1,54 @@
-//! One tree over another by Compose's rules: maps are joined, lists are appended, commands are replaced, what is unique
-//! is replaced where it stands; `!reset` takes away and `!override` replaces the whole.
+//! Merges YAML trees by Compose's rules: maps are merged, lists are appended, commands are replaced, and unique items
+//! are replaced in place. `!reset` removes a value and `!override` replaces it entirely.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use model::document::tree::{Entry, Node, Place, Scalar, Value};
+use model::document::tree::{Entry, Node, Position, Scalar, Value};
 
 use super::problem::Problems;
 use super::{mounts, ports};
 
-/// What tags of a file say about values.
+/// The merge tags of a file, by position.
 #[derive(Debug, Default)]
-pub(super) struct Tags(HashMap<Place, Tag>);
+pub(super) struct Tags(HashMap<Position, Tag>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Tag {
-    /// The value goes, that of earlier files too.
+    /// Removes the value, including that of earlier files.
     Reset,
     /// The value replaces that of earlier files.
     Override,
 }
 
-/// How two values become one.
+/// How two values are merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// Maps are joined, lists appended, other things replaced.
+    /// Maps are merged, lists appended and scalars replaced.
     Plain,
-    /// The later one.
+    /// The later value wins.
     Replace,
-    /// Lists of `KEY=value` are maps.
+    /// A list of `KEY=value` is treated as a map.
     Pairs,
-    /// A single value is a map with that context.
+    /// A scalar is shorthand for a map with that `context`.
     Build,
-    /// Lists of names are maps with nothing below.
+    /// A list of names is treated as a map with null values.
     Names,
-    /// Lists of names are maps with a condition below.
+    /// A list of names is treated as a map with the default condition.
     Dependencies,
-    /// Maps are lists of `name:value`, and an item occurs once.
+    /// A map is treated as a list of `name=value`, without duplicates.
     Hosts,
-    /// A single value is a list, and an item occurs once.
-    Once,
-    /// A single value is a list. Equal texts are kept, as they may be relative to different files.
+    /// A scalar is treated as a list, without duplicates.
+    Unique,
+    /// A scalar is treated as a list. Duplicates are kept, as they may be relative to different files.
     Paths,
-    /// Lists in which an item replaces that of the same key.
+    /// An item replaces the earlier item with the same key.
     Keyed(Key),
-    /// Joined when the driver stays the same.
+    /// Merged if the driver is unchanged, otherwise replaced.
     Logging,
 }
 
-/// What makes items of a list the same.
+/// The identity of a list item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Key {
     Port,
@@ -57,7 +57,7 @@ enum Key {
 }
 
 impl Tags {
-    pub(super) fn add(&mut self, tags: Vec<(Place, String)>, problems: &mut Problems<'_>) {
+    pub(super) fn add(&mut self, tags: Vec<(Position, String)>, problems: &mut Problems<'_>) {
         for (place, tag) in tags {
             match tag.as_str() {
                 "!reset" => drop(self.0.insert(place, Tag::Reset)),
@@ -68,8 +68,8 @@ impl Tags {
         }
     }
 
-    fn of(&self, node: &Node) -> Option<Tag> {
-        self.0.get(&node.place).copied()
+    fn get(&self, node: &Node) -> Option<Tag> {
+        self.0.get(&node.position).copied()
     }
 
     /// `base` without the values that `over` resets or overrides.
@@ -79,14 +79,14 @@ impl Tags {
         }
         let Value::Map(entries) = &base.value else { return Arc::clone(base) };
         let over: HashMap<_, _> = over.entries().iter().map(|entry| (&entry.key, &entry.value)).collect();
-        let kept = entries.iter().filter_map(|entry| match over.get(&entry.key) {
+        let retained = entries.iter().filter_map(|entry| match over.get(&entry.key) {
             None => Some(entry.clone()),
-            Some(over) if self.of(over).is_some() => None,
+            Some(over) if self.get(over).is_some() => None,
             Some(over) => {
                 // A map can reset one entry of what an earlier file wrote as a list.
                 let value = match entry.value.value {
                     Value::List(_) if !over.entries().is_empty() => {
-                        in_one_syntax(&entry.value, service_rule(&[&entry.key]))
+                        normalize(&entry.value, service_rule(&[&entry.key]))
                     }
                     _ => Arc::clone(&entry.value),
                 };
@@ -94,7 +94,7 @@ impl Tags {
                 Some(Entry { value, ..entry.clone() })
             }
         });
-        map(base.place, kept.collect())
+        map(base.position, retained.collect())
     }
 
     /// Merges a document over `base` and applies its tags.
@@ -105,23 +105,25 @@ impl Tags {
         problems: &mut Problems<'_>,
     ) -> Arc<Node> {
         let base = self.strip(base, document);
-        cleaned(document, self).map(|over| merged(&base, &over, &mut Vec::new(), problems)).unwrap_or(base)
+        without_resets(document, self)
+            .map(|over| merged(&base, &over, &mut Vec::new(), problems))
+            .unwrap_or(base)
     }
 }
 
-pub(super) fn map(place: Place, entries: Vec<Entry>) -> Arc<Node> {
+pub(super) fn map(place: Position, entries: Vec<Entry>) -> Arc<Node> {
     Arc::new(Node::new(place, Value::Map(entries)))
 }
 
 /// A map without some of its keys.
 pub(super) fn without(node: &Node, keys: &[&str]) -> Arc<Node> {
     map(
-        node.place,
+        node.position,
         node.entries().iter().filter(|entry| !keys.contains(&entry.key.as_str())).cloned().collect(),
     )
 }
 
-/// `over` on top of `base`.
+/// Merges `over` onto `base`.
 pub(super) fn merged(
     base: &Arc<Node>,
     over: &Arc<Node>,
@@ -135,26 +137,31 @@ pub(super) fn merged(
     if is_null(over) {
         return Arc::clone(base);
     }
-    let (base, over) = (in_one_syntax(base, rule), in_one_syntax(over, rule));
+    let (base, over) = (normalize(base, rule), normalize(over, rule));
     match (rule, &base.value, &over.value) {
-        (Rule::Logging, _, _) if other_driver(&base, &over) => over,
-        (Rule::Keyed(key), Value::List(old), Value::List(new)) => keyed(&base, old, new, key),
-        (Rule::Once | Rule::Hosts, Value::List(old), Value::List(new)) => once(&base, old, new),
+        (Rule::Logging, _, _) if drivers_differ(&base, &over) => over,
+        (Rule::Keyed(key), Value::List(old), Value::List(new)) => merge_keyed(&base, old, new, key),
+        (Rule::Unique | Rule::Hosts, Value::List(old), Value::List(new)) => merge_unique(&base, old, new),
         (_, Value::List(old), Value::List(new)) => {
-            Arc::new(Node::new(over.place, Value::List(old.iter().chain(new).map(Arc::clone).collect())))
+            Arc::new(Node::new(over.position, Value::List(old.iter().chain(new).map(Arc::clone).collect())))
         }
-        (_, Value::Map(old), Value::Map(new)) => map(over.place, joined(old, new, path, problems)),
+        (_, Value::Map(old), Value::Map(new)) => map(over.position, merge_entries(old, new, path, problems)),
         (_, Value::Scalar(_), _) => over,
         (_, _, _) => {
             let text =
                 "cannot be merged with an earlier value of another type; use the same form, or !override";
-            problems.error_at(over.place, &path.join("."), text);
+            problems.error_at(over.position, &path.join("."), text);
             over
         }
     }
 }
 
-fn joined(old: &[Entry], new: &[Entry], path: &mut Vec<String>, problems: &mut Problems<'_>) -> Vec<Entry> {
+fn merge_entries(
+    old: &[Entry],
+    new: &[Entry],
+    path: &mut Vec<String>,
+    problems: &mut Problems<'_>,
+) -> Vec<Entry> {
     let over: HashMap<&str, &Entry> = new.iter().map(|entry| (entry.key.as_str(), entry)).collect();
     let known: HashMap<&str, &Entry> = old.iter().map(|entry| (entry.key.as_str(), entry)).collect();
     let added = new.iter().filter(|entry| !known.contains_key(entry.key.as_str()));
@@ -168,27 +175,28 @@ fn joined(old: &[Entry], new: &[Entry], path: &mut Vec<String>, problems: &mut P
         let base = known.get(entry.key.as_str()).map(|entry| &entry.value);
         let value =
             base.map_or_else(|| Arc::clone(&later.value), |base| merged(base, &later.value, path, problems));
-        entries.push(Entry { key: entry.key.clone(), place: later.place, value });
+        entries.push(Entry { key: entry.key.clone(), position: later.position, value });
         path.pop();
     }
     entries
 }
 
-/// A tree without what is tagged away.
-fn cleaned(node: &Arc<Node>, tags: &Tags) -> Option<Arc<Node>> {
+/// Returns the tree without its `!reset` values.
+fn without_resets(node: &Arc<Node>, tags: &Tags) -> Option<Arc<Node>> {
     if tags.0.is_empty() {
         return Some(Arc::clone(node));
     }
-    match (tags.of(node), &node.value) {
+    match (tags.get(node), &node.value) {
         (Some(Tag::Reset), _) => None,
         (_, Value::Map(entries)) => {
-            let kept = |entry: &Entry| Some(Entry { value: cleaned(&entry.value, tags)?, ..entry.clone() });
-            let entries = entries.iter().filter_map(kept).collect();
-            Some(Arc::new(Node::new(node.place, Value::Map(entries))))
+            let retained =
+                |entry: &Entry| Some(Entry { value: without_resets(&entry.value, tags)?, ..entry.clone() });
+            let entries = entries.iter().filter_map(retained).collect();
+            Some(Arc::new(Node::new(node.position, Value::Map(entries))))
         }
         (_, Value::List(items)) => {
-            let items = items.iter().filter_map(|item| cleaned(item, tags)).collect();
-            Some(Arc::new(Node::new(node.place, Value::List(items))))
+            let items = items.iter().filter_map(|item| without_resets(item, tags)).collect();
+            Some(Arc::new(Node::new(node.position, Value::List(items))))
         }
         (_, Value::Scalar(_)) => Some(Arc::clone(node)),
     }
@@ -198,15 +206,15 @@ fn rule(path: &[String]) -> Rule {
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     match path.as_slice() {
         [_, _, .., last] if last.starts_with("x-") && *last != "x-muster" => Rule::Replace,
-        ["services", _, below @ ..] => service_rule(below),
+        ["services", _, subpath @ ..] => service_rule(subpath),
         [_, _, "labels"] => Rule::Pairs,
         ["networks", _, "ipam", "config"] => Rule::Replace,
         _ => Rule::Plain,
     }
 }
 
-fn service_rule(below: &[&str]) -> Rule {
-    match below {
+fn service_rule(subpath: &[&str]) -> Rule {
+    match subpath {
         ["command" | "entrypoint"]
         | ["x-muster", "jobs", _, "command"]
         | ["build", "args" | "labels", _]
@@ -229,53 +237,57 @@ fn service_rule(below: &[&str]) -> Rule {
             "group_add" | "tmpfs" | "dns" | "dns_search" | "dns_opt" | "cap_add" | "cap_drop" | "profiles"
             | "expose" | "links" | "security_opt",
         ]
-        | ["networks", _, "aliases"] => Rule::Once,
+        | ["networks", _, "aliases"] => Rule::Unique,
         _ => Rule::Plain,
     }
 }
 
-/// Brings both ways of writing something to one, so that they can be joined.
-fn in_one_syntax(node: &Arc<Node>, rule: Rule) -> Arc<Node> {
+/// Normalizes short and long syntax to one form, so that they can be merged.
+fn normalize(node: &Arc<Node>, rule: Rule) -> Arc<Node> {
     let value = match (rule, &node.value) {
         (Rule::Pairs, Value::List(items)) => Value::Map(unique(items, |item| {
             let text = item.text()?;
             let (key, value) = match text.split_once('=') {
-                Some((key, value)) => (key, text_node(item.place, value)),
-                None => (text, null_node(item.place)),
+                Some((key, value)) => (key, text_node(item.position, value)),
+                None => (text, null_node(item.position)),
             };
-            Some(Entry { key: key.to_owned(), place: item.place, value })
+            Some(Entry { key: key.to_owned(), position: item.position, value })
         })),
         (Rule::Names, Value::List(items)) => Value::Map(unique(items, |item| {
             let key = item.text()?.to_owned();
-            Some(Entry { key, place: item.place, value: null_node(item.place) })
+            Some(Entry { key, position: item.position, value: null_node(item.position) })
         })),
         (Rule::Dependencies, Value::List(items)) => Value::Map(unique(items, |item| {
             let key = item.text()?.to_owned();
-            let value = text_node(item.place, "service_started");
-            let condition = Entry { key: "condition".to_owned(), place: item.place, value };
-            let value = Arc::new(Node::new(item.place, Value::Map(vec![condition])));
-            Some(Entry { key, place: item.place, value })
+            let value = text_node(item.position, "service_started");
+            let condition = Entry { key: "condition".to_owned(), position: item.position, value };
+            let value = Arc::new(Node::new(item.position, Value::Map(vec![condition])));
+            Some(Entry { key, position: item.position, value })
         })),
         (Rule::Hosts, Value::Map(entries)) => {
-            let of = |entry: &Entry, value: &Arc<Node>| {
-                value.text().map(|text| text_node(entry.place, &format!("{}={text}", entry.key)))
+            let host_entry = |entry: &Entry, value: &Arc<Node>| {
+                value.text().map(|text| text_node(entry.position, &format!("{}={text}", entry.key)))
             };
             let items = entries.iter().flat_map(|entry| match &entry.value.value {
-                Value::List(many) => many.iter().filter_map(|value| of(entry, value)).collect::<Vec<_>>(),
-                Value::Scalar(_) | Value::Map(_) => of(entry, &entry.value).into_iter().collect(),
+                Value::List(many) => {
+                    many.iter().filter_map(|value| host_entry(entry, value)).collect::<Vec<_>>()
+                }
+                Value::Scalar(_) | Value::Map(_) => host_entry(entry, &entry.value).into_iter().collect(),
             });
             Value::List(items.collect())
         }
-        (Rule::Build, Value::Scalar(_)) => {
-            Value::Map(vec![Entry { key: "context".to_owned(), place: node.place, value: Arc::clone(node) }])
-        }
-        (Rule::Once | Rule::Paths, Value::Scalar(_)) => Value::List(vec![Arc::clone(node)]),
+        (Rule::Build, Value::Scalar(_)) => Value::Map(vec![Entry {
+            key: "context".to_owned(),
+            position: node.position,
+            value: Arc::clone(node),
+        }]),
+        (Rule::Unique | Rule::Paths, Value::Scalar(_)) => Value::List(vec![Arc::clone(node)]),
         _ => return Arc::clone(node),
     };
-    Arc::new(Node::new(node.place, value))
+    Arc::new(Node::new(node.position, value))
 }
 
-/// Entries of a map from a list; of the same key the last one stays.
+/// Converts a list to map entries. The last entry for a key wins.
 fn unique(items: &[Arc<Node>], entry: impl Fn(&Arc<Node>) -> Option<Entry>) -> Vec<Entry> {
     let mut places: HashMap<String, usize> = HashMap::new();
     let mut entries: Vec<Entry> = Vec::new();
@@ -291,7 +303,7 @@ fn unique(items: &[Arc<Node>], entry: impl Fn(&Arc<Node>) -> Option<Entry>) -> V
     entries
 }
 
-fn keyed(base: &Arc<Node>, old: &[Arc<Node>], new: &[Arc<Node>], key: Key) -> Arc<Node> {
+fn merge_keyed(base: &Arc<Node>, old: &[Arc<Node>], new: &[Arc<Node>], key: Key) -> Arc<Node> {
     let mut places: HashMap<String, usize> = HashMap::new();
     let mut items: Vec<Arc<Node>> = Vec::new();
     for item in old.iter().chain(new) {
@@ -308,23 +320,23 @@ fn keyed(base: &Arc<Node>, old: &[Arc<Node>], new: &[Arc<Node>], key: Key) -> Ar
             }
         }
     }
-    Arc::new(Node::new(base.place, Value::List(items)))
+    Arc::new(Node::new(base.position, Value::List(items)))
 }
 
-/// Where a secret or a configuration is mounted, or its name.
+/// The mount target of a secret or config, or else its name.
 fn file_key(item: &Node) -> Option<String> {
     let text = item.get("target").or_else(|| item.get("source")).and_then(|node| node.text());
     text.or_else(|| item.text()).map(str::to_owned)
 }
 
-fn once(base: &Arc<Node>, old: &[Arc<Node>], new: &[Arc<Node>]) -> Arc<Node> {
+fn merge_unique(base: &Arc<Node>, old: &[Arc<Node>], new: &[Arc<Node>]) -> Arc<Node> {
     let mut seen = std::collections::HashSet::new();
     let is_new = |item: &&Arc<Node>| item.text().is_none_or(|text| seen.insert(text.to_owned()));
     let items = old.iter().chain(new).filter(is_new).map(Arc::clone).collect();
-    Arc::new(Node::new(base.place, Value::List(items)))
+    Arc::new(Node::new(base.position, Value::List(items)))
 }
 
-fn other_driver(base: &Node, over: &Node) -> bool {
+fn drivers_differ(base: &Node, over: &Node) -> bool {
     let driver = |node: &Node| node.get("driver").and_then(|driver| driver.text()).map(str::to_owned);
     match (driver(base), driver(over)) {
         (Some(base), Some(over)) => base != over,
@@ -333,13 +345,13 @@ fn other_driver(base: &Node, over: &Node) -> bool {
 }
 
 fn is_null(node: &Node) -> bool {
-    matches!(node.value, Value::Scalar(_)) && node.is_nothing()
+    matches!(node.value, Value::Scalar(_)) && node.is_null_or_empty()
 }
 
-fn text_node(place: Place, text: &str) -> Arc<Node> {
+fn text_node(place: Position, text: &str) -> Arc<Node> {
     Arc::new(Node::new(place, Value::Scalar(Scalar { text: text.to_owned(), is_text: true })))
 }
 
-fn null_node(place: Place) -> Arc<Node> {
+fn null_node(place: Position) -> Arc<Node> {
     Arc::new(Node::new(place, Value::Scalar(Scalar { text: String::new(), is_text: false })))
 }

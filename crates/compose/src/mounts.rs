@@ -1,30 +1,30 @@
-//! What services mount: `volumes:`, `tmpfs:`, `secrets:` and `configs:` in their short and long forms.
+//! Service mounts: `volumes:`, `tmpfs:`, `secrets:` and `configs:`, in short and long syntax.
 
 use std::collections::BTreeMap;
 
-use model::document::tree::{Node, Place, Value};
+use model::document::tree::{Node, Position, Value};
 use model::service::{FileAccess, Mount, MountSource};
 use serde_json::json;
 
 use super::problem::Problems;
 use super::service::{Context, Draft, Use, UseKind, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{engine, keys, origin, values};
 
-/// The largest id of a user or group.
+/// Maximum user or group id.
 const MAX_ID: u32 = u32::MAX - 1;
-/// The most mounts of a service.
+/// Maximum number of mounts per service.
 pub(super) const MAX_MOUNTS: usize = 200;
-/// Where secrets are, when nothing is said.
-const SECRETS: &str = "/run/secrets";
+/// Default directory for secrets.
+const SECRETS_DIR: &str = "/run/secrets";
 
 const PROPAGATIONS: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
 const SELINUX: &str = "SELinux relabeling is not applied; label the path on the host if it enforces SELinux";
 
-/// Mounts as they are gathered, by target.
+/// Collects a service's mounts by target.
 #[derive(Debug, Default)]
 pub(super) struct Mounts {
-    targets: BTreeMap<String, (Mounted, At)>,
+    targets: BTreeMap<String, (Mounted, Cursor)>,
     uses: Vec<Use>,
 }
 
@@ -37,12 +37,12 @@ enum Mounted {
 }
 
 impl Mounts {
-    fn add(&mut self, at: &At, mount: Mount, problems: &mut Problems<'_>) {
+    fn add(&mut self, at: &Cursor, mount: Mount, problems: &mut Problems<'_>) {
         self.insert(at, &mount.target.clone(), Mounted::Mount(mount), problems);
     }
 
     /// As in Compose, the last mount for a target wins.
-    fn insert(&mut self, at: &At, target: &str, mounted: Mounted, problems: &mut Problems<'_>) {
+    fn insert(&mut self, at: &Cursor, target: &str, mounted: Mounted, problems: &mut Problems<'_>) {
         match values::absolute_path(target) {
             Ok(target) if target == "/" => problems.error(at, "cannot be mounted at the container root"),
             Ok(target) => {
@@ -75,7 +75,7 @@ impl Mounts {
 }
 
 /// `use_api_socket:`
-pub(super) fn api_socket(at: &At, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+pub(super) fn api_socket(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
     if at.boolean(problems) == Some(true) {
         problems.warn_serious(at, "mounts the Docker socket, but does not copy your registry credentials");
         let path = "/var/run/docker.sock".to_owned();
@@ -88,7 +88,7 @@ pub(super) fn api_socket(at: &At, mounts: &mut Mounts, problems: &mut Problems<'
 }
 
 /// `volumes:`
-pub(super) fn volumes(at: &At, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+pub(super) fn volumes(at: &Cursor, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
     for item in at.items(problems) {
         if item.is_map() {
             long(&item, context, mounts, problems);
@@ -98,7 +98,7 @@ pub(super) fn volumes(at: &At, context: &Context<'_>, mounts: &mut Mounts, probl
     }
 }
 
-/// What makes two entries of several files the same mount: their target.
+/// The key that identifies a mount when merging files: its target.
 pub(super) fn merge_key(item: &Node) -> Option<String> {
     match &item.value {
         Value::Scalar(scalar) => {
@@ -112,7 +112,7 @@ pub(super) fn merge_key(item: &Node) -> Option<String> {
 }
 
 /// `source:target[:options]`
-fn short(item: &At, text: &str, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+fn short(item: &Cursor, text: &str, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
     let parts: Vec<&str> = text.split(':').collect();
     let (source, target, options) = match parts.as_slice() {
         [target] => ("", *target, ""),
@@ -120,54 +120,58 @@ fn short(item: &At, text: &str, context: &Context<'_>, mounts: &mut Mounts, prob
         [source, target] => (*source, *target, ""),
         [source, target, options] => (*source, *target, *options),
         _ => {
-            problems.error(item, format!("{} has too many colons", shown(text)));
+            problems.error(item, format!("{} has too many colons", quoted(text)));
             return;
         }
     };
-    let mut words =
-        Words { source: source.to_owned(), target: target.to_owned(), create: true, ..Words::default() };
+    let mut raw = RawMount {
+        source: source.to_owned(),
+        target: target.to_owned(),
+        create: true,
+        ..RawMount::default()
+    };
     for option in options.split(',').filter(|option| !option.is_empty()) {
         match option {
-            "ro" => words.read_only = true,
-            "rw" => words.read_only = false,
+            "ro" => raw.read_only = true,
+            "rw" => raw.read_only = false,
             "cached" | "delegated" | "consistent" => {}
-            "nocopy" => words.no_copy = true,
+            "nocopy" => raw.no_copy = true,
             "z" | "Z" => problems.warn(item, SELINUX),
-            _ if PROPAGATIONS.contains(&option) => words.propagation = Some(option.to_owned()),
+            _ if PROPAGATIONS.contains(&option) => raw.propagation = Some(option.to_owned()),
             _ => problems
-                .warn(item, format!("unknown option {} is ignored, as in Docker Compose", shown(option))),
+                .warn(item, format!("unknown option {} is ignored, as in Docker Compose", quoted(option))),
         }
     }
     if source.starts_with(['/', '.', '~']) {
-        host_path(item, words, context, mounts, problems);
+        host_path(item, raw, context, mounts, problems);
     } else {
-        volume(item, words, mounts, problems);
+        volume(item, raw, mounts, problems);
     }
 }
 
-fn long(item: &At, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+fn long(item: &Cursor, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Problems<'_>) {
     const KNOWN: [&str; 7] = ["type", "source", "target", "read_only", "bind", "volume", "tmpfs"];
-    let mut words = Words::default();
+    let mut raw = RawMount::default();
     let mut kind = None;
     for (key, value) in item.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
             "type" => kind = value.text(problems),
-            "source" => words.source = value.text(problems).unwrap_or_default(),
-            "target" => words.target = value.text(problems).unwrap_or_default(),
-            "read_only" => words.read_only = value.boolean(problems).unwrap_or(false),
-            "bind" => bind_options(&value, &mut words, problems),
-            "volume" => volume_options(&value, &mut words, problems),
-            "tmpfs" => (words.size_bytes, words.mode) = tmpfs_options(&value, problems),
+            "source" => raw.source = value.text(problems).unwrap_or_default(),
+            "target" => raw.target = value.text(problems).unwrap_or_default(),
+            "read_only" => raw.read_only = value.boolean(problems).unwrap_or(false),
+            "bind" => bind_options(&value, &mut raw, problems),
+            "volume" => volume_options(&value, &mut raw, problems),
+            "tmpfs" => (raw.size_bytes, raw.mode) = tmpfs_options(&value, problems),
             _ => unsupported(&value, &key, keys::MOUNT, &KNOWN, problems),
         }
     }
     match kind.as_deref() {
-        _ if words.target.is_empty() => problems.error(item, "missing target; set the path in the container"),
-        Some("bind") => host_path(item, words, context, mounts, problems),
-        Some("volume") => volume(item, words, mounts, problems),
+        _ if raw.target.is_empty() => problems.error(item, "missing target; set the path in the container"),
+        Some("bind") => host_path(item, raw, context, mounts, problems),
+        Some("volume") => volume(item, raw, mounts, problems),
         Some("tmpfs") => {
-            let Words { target, read_only, size_bytes, mode, .. } = words;
+            let RawMount { target, read_only, size_bytes, mode, .. } = raw;
             mounts.add(
                 item,
                 Mount::new(target, MountSource::Tmpfs { size_bytes, mode }, read_only),
@@ -175,19 +179,19 @@ fn long(item: &At, context: &Context<'_>, mounts: &mut Mounts, problems: &mut Pr
             );
         }
         Some(other) => {
-            problems.error(item, format!("unsupported type {}; use volume, tmpfs or bind", shown(other)));
+            problems.error(item, format!("unsupported type {}; use volume, tmpfs or bind", quoted(other)));
         }
         None => problems.error(item, "missing type; use volume, tmpfs or bind"),
     }
 }
 
-/// A mount in the words of a file.
+/// The options of one mount, as written in the file.
 #[derive(Debug, Default)]
-struct Words {
+struct RawMount {
     source: String,
     target: String,
     read_only: bool,
-    /// Whether a missing path of the host is made.
+    /// Whether to create a missing host path.
     create: bool,
     no_copy: bool,
     subpath: Option<String>,
@@ -196,14 +200,14 @@ struct Words {
     mode: Option<u32>,
 }
 
-fn bind_options(at: &At, words: &mut Words, problems: &mut Problems<'_>) {
-    words.create = true;
+fn bind_options(at: &Cursor, raw: &mut RawMount, problems: &mut Problems<'_>) {
+    raw.create = true;
     for (key, value) in at.entries(problems) {
         let text = value.node.text().unwrap_or_default();
         match key.as_str() {
-            "create_host_path" => words.create = value.boolean(problems).unwrap_or(false),
+            "create_host_path" => raw.create = value.boolean(problems).unwrap_or(false),
             "selinux" => problems.warn(&value, SELINUX),
-            "propagation" if PROPAGATIONS.contains(&text) => words.propagation = Some(text.to_owned()),
+            "propagation" if PROPAGATIONS.contains(&text) => raw.propagation = Some(text.to_owned()),
             "propagation" => problems.error(&value, format!("must be one of: {}", PROPAGATIONS.join(", "))),
             "recursive" if text == "enabled" => {}
             "recursive" => problems.error(&value, "only enabled is supported; remove the key"),
@@ -212,23 +216,23 @@ fn bind_options(at: &At, words: &mut Words, problems: &mut Problems<'_>) {
     }
 }
 
-fn volume_options(at: &At, words: &mut Words, problems: &mut Problems<'_>) {
+fn volume_options(at: &Cursor, raw: &mut RawMount, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
-            "nocopy" => words.no_copy = value.boolean(problems).unwrap_or(false),
+            "nocopy" => raw.no_copy = value.boolean(problems).unwrap_or(false),
             "subpath" => {
                 let path = origin::clean(&value.text(problems).unwrap_or_default());
                 if matches!(path.split('/').next(), Some("" | "..")) {
                     problems.error(&value, "must be a relative path inside the volume");
                 }
-                words.subpath = Some(path).filter(|path| path != ".");
+                raw.subpath = Some(path).filter(|path| path != ".");
             }
             _ => unsupported(&value, &key, keys::VOLUME, &["nocopy", "subpath"], problems),
         }
     }
 }
 
-fn tmpfs_options(at: &At, problems: &mut Problems<'_>) -> (Option<u64>, Option<u32>) {
+fn tmpfs_options(at: &Cursor, problems: &mut Problems<'_>) -> (Option<u64>, Option<u32>) {
     let (mut size, mut mode) = (None, None);
     for (key, value) in at.entries(problems) {
         match key.as_str() {
@@ -240,8 +244,8 @@ fn tmpfs_options(at: &At, problems: &mut Problems<'_>) -> (Option<u64>, Option<u
     (size, mode)
 }
 
-fn volume(item: &At, words: Words, mounts: &mut Mounts, problems: &mut Problems<'_>) {
-    let Words { source: name, target, read_only, no_copy, subpath, .. } = words;
+fn volume(item: &Cursor, raw: RawMount, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+    let RawMount { source: name, target, read_only, no_copy, subpath, .. } = raw;
     if name.is_empty() {
         if read_only || no_copy || subpath.is_some() {
             problems.warn(item, "options of an anonymous volume are ignored; give it a name");
@@ -254,13 +258,13 @@ fn volume(item: &At, words: Words, mounts: &mut Mounts, problems: &mut Problems<
 }
 
 fn host_path(
-    item: &At,
-    words: Words,
+    item: &Cursor,
+    raw: RawMount,
     context: &Context<'_>,
     mounts: &mut Mounts,
     problems: &mut Problems<'_>,
 ) {
-    let Words { source, target, read_only, create, propagation, .. } = words;
+    let RawMount { source, target, read_only, create, propagation, .. } = raw;
     let Some(path) = bind_source(&source, item.get("source").as_ref().unwrap_or(item), context, problems)
     else {
         return;
@@ -276,7 +280,7 @@ fn host_path(
             if path == "/" || path.ends_with("/docker.sock") || path == "/var/run" || path == "/run" {
                 problems.warn_serious(
                     item,
-                    format!("{} gives the container full access to the host", shown(&path)),
+                    format!("{} gives the container full access to the host", quoted(&path)),
                 );
             }
             let mount = Mount::new(target, MountSource::HostPath { path, create }, read_only);
@@ -286,15 +290,15 @@ fn host_path(
     }
 }
 
-/// The source of a bind mount: an absolute path on the host, or a path from the project directory.
+/// Resolves the source of a bind mount to an absolute host path, or to a path relative to the project directory.
 pub(super) fn bind_source(
     source: &str,
-    at: &At,
+    at: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
 ) -> Option<String> {
     if source.is_empty() || source.contains(char::is_control) {
-        problems.error(at, format!("invalid source {}; write the path to mount", shown(source)));
+        problems.error(at, format!("invalid source {}; write the path to mount", quoted(source)));
         return None;
     }
     if let Some(rest) = source.strip_prefix('~') {
@@ -304,18 +308,18 @@ pub(super) fn bind_source(
         }
         return Some(origin::clean(&format!("{}/{rest}", home?)));
     }
-    if problems.from_pwd.contains(&at.node.place)
+    if problems.from_pwd.contains(&at.node.position)
         && !context.allow_host_paths
         && let Some(pwd) =
             context.env.get("PWD").filter(|pwd| pwd.starts_with('/') && source.starts_with(pwd))
     {
-        return Some(origin::relative(source, &pwd, &problems.file_name(Place::default())));
+        return Some(origin::relative(source, &pwd, &problems.file_name(Position::default())));
     }
-    Some(problems.origin(at.node.place).resolve(source))
+    Some(problems.origin(at.node.position).resolve(source))
 }
 
 /// `tmpfs:`: paths, with options after a colon.
-pub(super) fn tmpfs(at: &At, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+pub(super) fn tmpfs(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
     for item in at.one_or_many(problems) {
         let Some(text) = item.text(problems) else { continue };
         let (target, options) = text.split_once(':').unwrap_or((&text, ""));
@@ -352,13 +356,13 @@ pub(super) fn tmpfs(at: &At, mounts: &mut Mounts, problems: &mut Problems<'_>) {
 }
 
 /// `secrets:` of a service.
-pub(super) fn secrets(at: &At, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+pub(super) fn secrets(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
     for item in at.items(problems) {
         let Some(file) = file(&item, problems) else { continue };
         let target = match file.target {
             Some(target) if target.starts_with('/') => target,
-            Some(target) => format!("{SECRETS}/{target}"),
-            None => format!("{SECRETS}/{}", file.source),
+            Some(target) => format!("{SECRETS_DIR}/{target}"),
+            None => format!("{SECRETS_DIR}/{}", file.source),
         };
         mounts.uses.push(Use { kind: UseKind::Secret, name: file.source.clone(), at: item.clone() });
         let source = MountSource::Secret { secret: file.source, access: file.access };
@@ -367,7 +371,7 @@ pub(super) fn secrets(at: &At, mounts: &mut Mounts, problems: &mut Problems<'_>)
 }
 
 /// `configs:` of a service.
-pub(super) fn configs(at: &At, mounts: &mut Mounts, problems: &mut Problems<'_>) {
+pub(super) fn configs(at: &Cursor, mounts: &mut Mounts, problems: &mut Problems<'_>) {
     for item in at.items(problems) {
         let Some(file) = file(&item, problems) else { continue };
         let target = match file.target {
@@ -387,8 +391,8 @@ struct File {
     access: FileAccess,
 }
 
-/// A secret or configuration: its name, or a map.
-fn file(item: &At, problems: &mut Problems<'_>) -> Option<File> {
+/// Parses a secret or config reference: a name or a map.
+fn file(item: &Cursor, problems: &mut Problems<'_>) -> Option<File> {
     let mut file = File { source: String::new(), target: None, access: FileAccess::default() };
     if !item.is_map() {
         file.source = item.text(problems)?;
@@ -399,8 +403,8 @@ fn file(item: &At, problems: &mut Problems<'_>) -> Option<File> {
             _ if value.is_null() => {}
             "source" => file.source = value.text(problems)?,
             "target" => file.target = value.text(problems),
-            "uid" => file.access.uid = value.small(MAX_ID, problems).unwrap_or(0),
-            "gid" => file.access.gid = value.small(MAX_ID, problems).unwrap_or(0),
+            "uid" => file.access.uid = value.number_u32(MAX_ID, problems).unwrap_or(0),
+            "gid" => file.access.gid = value.number_u32(MAX_ID, problems).unwrap_or(0),
             "mode" => file.access.mode = file_mode(&value, problems).unwrap_or(0o444),
             _ => unsupported(&value, &key, &[], &["source", "target", "uid", "gid", "mode"], problems),
         }
@@ -412,8 +416,8 @@ fn file(item: &At, problems: &mut Problems<'_>) -> Option<File> {
     Some(file)
 }
 
-/// As in Compose, a string is octal and a YAML integer is what YAML makes of it.
-fn file_mode(at: &At, problems: &mut Problems<'_>) -> Option<u32> {
+/// As in Compose, a string is octal and an integer follows YAML's rules.
+fn file_mode(at: &Cursor, problems: &mut Problems<'_>) -> Option<u32> {
     let mut text = at.text(problems)?;
     if let Some(number) = at.yaml_integer() {
         if !text.starts_with('0') {

@@ -1,5 +1,5 @@
-//! `x-muster:`, what only Muster knows: singletons, placement, the order and deadline of updates, and checks that the
-//! agent does.
+//! The `x-muster:` extension: singletons, placement, update order and deadline, and health checks run by the host
+//! agent.
 
 use model::service::image_update::{Action, ImageUpdates};
 use model::service::{Order, Placement, Spread};
@@ -8,7 +8,7 @@ use model::{Selector, label, name};
 use super::health;
 use super::problem::Problems;
 use super::service::{Draft, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 
 const SERVICE_KEYS: [&str; 13] = [
     "singleton",
@@ -26,14 +26,14 @@ const SERVICE_KEYS: [&str; 13] = [
     "telemetry",
 ];
 
-/// Whether paths of hosts are allowed; read before mounts are.
-pub(super) fn allows_host_paths(at: Option<&At>, problems: &mut Problems<'_>) -> bool {
+/// Whether host paths are allowed. Must be read before mounts.
+pub(super) fn allows_host_paths(at: Option<&Cursor>, problems: &mut Problems<'_>) -> bool {
     let value = at.and_then(|at| at.get("allow_host_paths"));
     value.filter(|value| !value.is_null()).and_then(|value| value.boolean(problems)).unwrap_or(false)
 }
 
-/// `x-muster:` at the top.
-pub(super) fn top(at: &At, problems: &mut Problems<'_>) {
+/// Validates the top-level `x-muster:`.
+pub(super) fn check_top_level(at: &Cursor, problems: &mut Problems<'_>) {
     const KEYS: [&str; 3] = ["allow_host_paths", "build", "telemetry"];
     for (key, value) in at.entries(problems).into_iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
         unsupported(&value, &key, &[], &KEYS, problems);
@@ -41,12 +41,12 @@ pub(super) fn top(at: &At, problems: &mut Problems<'_>) {
 }
 
 /// `x-muster.telemetry` of the project or of a service, if it is set.
-pub(super) fn telemetry(owner: &At, problems: &mut Problems<'_>) -> Option<bool> {
+pub(super) fn telemetry(owner: &Cursor, problems: &mut Problems<'_>) -> Option<bool> {
     owner.get("x-muster")?.get("telemetry").filter(|it| !it.is_null())?.boolean(problems)
 }
 
 /// `x-muster:` of a service.
-pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
+pub(super) fn service(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
@@ -60,7 +60,7 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
                 Some(other) => {
                     problems.error(
                         &value,
-                        format!("invalid order {}; use start_first or stop_first", shown(other)),
+                        format!("invalid order {}; use start_first or stop_first", quoted(other)),
                     );
                 }
                 None => {}
@@ -79,7 +79,7 @@ pub(super) fn service(at: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
 }
 
 /// `x-muster.image_updates` of a service: an action, or a map with `action` and `interval`.
-pub(super) fn image_updates(service: &At, problems: &mut Problems<'_>) -> Option<ImageUpdates> {
+pub(super) fn image_updates(service: &Cursor, problems: &mut Problems<'_>) -> Option<ImageUpdates> {
     let mut at = service.get("x-muster")?.get("image_updates").filter(|it| !it.is_off())?;
     let mut updates = ImageUpdates::default();
     if at.is_map() {
@@ -94,7 +94,7 @@ pub(super) fn image_updates(service: &At, problems: &mut Problems<'_>) -> Option
     Some(updates)
 }
 
-fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
+fn placement(at: &Cursor, placement: &mut Placement, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             _ if value.is_null() => {}
@@ -109,10 +109,10 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
             "selector" => {
                 let Some(text) = value.text(problems) else { continue };
                 match Selector::parse(&text) {
-                    // Written as the selector writes itself, so that blanks change no document.
+                    // Store the canonical form, so that whitespace changes do not change the spec.
                     Ok(selector) => placement.selector = Some(selector.to_string()),
                     Err(error) => {
-                        problems.error(&value, format!("{} is not a valid selector: {error}", shown(&text)))
+                        problems.error(&value, format!("{} is not a valid selector: {error}", quoted(&text)))
                     }
                 }
             }
@@ -123,7 +123,7 @@ fn placement(at: &At, placement: &mut Placement, problems: &mut Problems<'_>) {
                 {
                     placement.spread = Some(Spread::Label(text));
                 }
-                Some(text) => problems.error(&value, format!("{} is not a valid label key", shown(&text))),
+                Some(text) => problems.error(&value, format!("{} is not a valid label key", quoted(&text))),
                 None => {}
             },
             _ => {

@@ -1,4 +1,4 @@
-//! Networks: those that a service is on, and those that a project has. Also the names in a container's hosts file.
+//! Service network attachments, top-level networks and `extra_hosts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -7,18 +7,18 @@ use model::service::{Attachment, ContainerSpec, ExtraHost, HostAddress, NetworkS
 
 use super::problem::Problems;
 use super::service::{Draft, Use, UseKind, check_name, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{files, keys};
 
 pub(super) use model::service::DEFAULT_NETWORK as DEFAULT;
 
-/// The most networks of a service.
+/// Maximum number of networks per service.
 const MAX_NETWORKS: usize = 64;
 
-/// Puts a service on its networks, or on the default one if it names neither a network nor a `network_mode`.
-pub(super) fn attach(name: &str, service: &At, draft: &mut Draft, problems: &mut Problems<'_>) {
-    let list = service.get("networks").filter(|at| !at.node.is_nothing());
-    let named: BTreeMap<String, At> = match (&list, draft.container.engine.network_mode()) {
+/// Attaches a service to its networks, or to the default network if it sets neither `networks` nor `network_mode`.
+pub(super) fn attach(name: &str, service: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    let list = service.get("networks").filter(|at| !at.node.is_null_or_empty());
+    let named: BTreeMap<String, Cursor> = match (&list, draft.container.engine.network_mode()) {
         (Some(at), Some(_)) => return problems.error(at, "conflicts with network_mode; keep one of them"),
         (None, Some(_)) => return,
         (None, None) => [(DEFAULT.to_owned(), service.clone())].into(),
@@ -47,7 +47,7 @@ pub(super) fn attach(name: &str, service: &At, draft: &mut Draft, problems: &mut
     add_aliases(name, names.iter().flatten().map(String::as_str), &mut draft.container);
 }
 
-/// Makes a service resolve under further names on all of its networks.
+/// Adds DNS aliases for a service on all of its networks.
 pub(super) fn add_aliases<'a>(
     service: &str,
     names: impl Iterator<Item = &'a str>,
@@ -62,7 +62,7 @@ pub(super) fn add_aliases<'a>(
     }
 }
 
-fn endpoint(at: &At, attachment: &mut Attachment, problems: &mut Problems<'_>) {
+fn endpoint(at: &Cursor, attachment: &mut Attachment, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             "aliases" => {
@@ -72,7 +72,7 @@ fn endpoint(at: &At, attachment: &mut Attachment, problems: &mut Problems<'_>) {
                     } else {
                         problems.warn(
                             &value,
-                            format!("{} is ignored: it is not a valid DNS name", shown(&alias)),
+                            format!("{} is ignored: it is not a valid DNS name", quoted(&alias)),
                         );
                     }
                 }
@@ -83,17 +83,17 @@ fn endpoint(at: &At, attachment: &mut Attachment, problems: &mut Problems<'_>) {
     }
 }
 
-fn ipv4(at: &At, problems: &mut Problems<'_>) -> Option<Ipv4Addr> {
+fn ipv4(at: &Cursor, problems: &mut Problems<'_>) -> Option<Ipv4Addr> {
     let text = at.text(problems).filter(|text| !text.is_empty())?;
     text.parse()
         .map_err(|_| {
-            problems.error(at, format!("invalid IPv4 address {}; write one like 172.20.0.5", shown(&text)))
+            problems.error(at, format!("invalid IPv4 address {}; write one like 172.20.0.5", quoted(&text)))
         })
         .ok()
 }
 
-/// A network at the top.
-pub(super) fn network(name: &str, at: &At, problems: &mut Problems<'_>) -> NetworkSpec {
+/// Parses a top-level network.
+pub(super) fn network(name: &str, at: &Cursor, problems: &mut Problems<'_>) -> NetworkSpec {
     const KNOWN: [&str; 6] = ["driver", "driver_opts", "external", "internal", "ipam", "name"];
     check_name(name, at, problems);
     let (external, shared_name) = files::external_name(name, at, problems);
@@ -112,14 +112,14 @@ pub(super) fn network(name: &str, at: &At, problems: &mut Problems<'_>) -> Netwo
                 }
                 Some(other) => problems.error(
                     &value,
-                    format!("unsupported driver {}; use bridge, or network_mode: host", shown(other)),
+                    format!("unsupported driver {}; use bridge, or network_mode: host", quoted(other)),
                 ),
             },
             "driver_opts" => {
                 for (option, value) in value.entries(problems) {
                     match option.as_str() {
                         "com.docker.network.driver.mtu" => {
-                            spec.mtu = value.small(65_535, problems).filter(|mtu| *mtu > 0)
+                            spec.mtu = value.number_u32(65_535, problems).filter(|mtu| *mtu > 0)
                         }
                         _ => problems
                             .warn(&value, "ignored: the MTU is the only driver option that is applied"),
@@ -132,7 +132,7 @@ pub(super) fn network(name: &str, at: &At, problems: &mut Problems<'_>) -> Netwo
     spec
 }
 
-fn ipam(at: &At, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
+fn ipam(at: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
     for (key, value) in at.entries(problems) {
         match key.as_str() {
             "driver" if value.is_off() || value.node.text() == Some("default") => {}
@@ -147,7 +147,7 @@ fn ipam(at: &At, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
     }
 }
 
-fn pool(at: &At, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
+fn pool(at: &Cursor, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
     let subnet = at.get("subnet").and_then(|at| at.text(problems)).unwrap_or_default();
     if subnet.is_empty() || subnet.contains(':') || spec.subnet.is_some() {
         return problems.warn(at, "ignored: only the first IPv4 subnet of a network is used");
@@ -155,7 +155,7 @@ fn pool(at: &At, spec: &mut NetworkSpec, problems: &mut Problems<'_>) {
     let Some((base, prefix)) = cidr(&subnet) else {
         return problems.error(
             at,
-            format!("invalid subnet {}; write one like 172.20.0.0/24, from /8 to /30", shown(&subnet)),
+            format!("invalid subnet {}; write one like 172.20.0.0/24, from /8 to /30", quoted(&subnet)),
         );
     };
     spec.subnet = Some(format!("{}/{prefix}", Ipv4Addr::from(base)));
@@ -182,7 +182,7 @@ fn is_host_of(address: Ipv4Addr, base: u32, prefix: u32) -> bool {
     (1..u32::MAX >> prefix).contains(&(address.to_bits() ^ base))
 }
 
-/// Why a container cannot have a fixed address on a network.
+/// Returns the reason a static address is invalid on a network, if any.
 pub(super) fn address_problem(address: Ipv4Addr, network: &NetworkSpec) -> Option<String> {
     let Some(subnet) = &network.subnet else {
         return (!network.external)
@@ -196,8 +196,8 @@ pub(super) fn address_problem(address: Ipv4Addr, network: &NetworkSpec) -> Optio
 }
 
 /// `extra_hosts:`: a list of `name:address` or `name=address`, or a map.
-pub(super) fn extra_hosts(at: &At, problems: &mut Problems<'_>) -> Vec<ExtraHost> {
-    let mut pairs: Vec<(String, String, At)> = Vec::new();
+pub(super) fn extra_hosts(at: &Cursor, problems: &mut Problems<'_>) -> Vec<ExtraHost> {
+    let mut pairs: Vec<(String, String, Cursor)> = Vec::new();
     if at.is_map() {
         for (name, value) in at.entries(problems) {
             for one in value.one_or_many(problems) {
@@ -211,14 +211,16 @@ pub(super) fn extra_hosts(at: &At, problems: &mut Problems<'_>) -> Vec<ExtraHost
                 Some((name, address)) => pairs.extend(
                     address.split(',').map(|address| (name.to_owned(), address.to_owned(), item.clone())),
                 ),
-                None => problems.error(&item, format!("{} has no address; write name=address", shown(&text))),
+                None => {
+                    problems.error(&item, format!("{} has no address; write name=address", quoted(&text)))
+                }
             }
         }
     }
     let mut hosts = BTreeSet::new();
     for (name, address, item) in pairs {
         if name.is_empty() || name.contains(|c: char| c == ':' || c.is_control()) {
-            problems.error(&item, format!("{} is not a valid hostname", shown(&name)));
+            problems.error(&item, format!("{} is not a valid hostname", quoted(&name)));
             continue;
         }
         let plain = address.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(&address);
@@ -229,13 +231,13 @@ pub(super) fn extra_hosts(at: &At, problems: &mut Problems<'_>) -> Vec<ExtraHost
             Err(_) if plain == "host-gateway" => {
                 hosts.insert(ExtraHost { name, address: HostAddress::Gateway });
             }
-            Err(_) => problems.error(&item, format!("{} is not an IP address", shown(&address))),
+            Err(_) => problems.error(&item, format!("{} is not an IP address", quoted(&address))),
         }
     }
     hosts.into_iter().collect()
 }
 
-/// Labels of letters, digits, `-` and `_` between dots.
+/// Whether `text` consists of dot-separated labels of letters, digits, `-` and `_`.
 pub(super) fn is_host_name(text: &str) -> bool {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())

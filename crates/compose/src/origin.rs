@@ -8,16 +8,16 @@ use std::rc::Rc;
 /// A Compose file that has been loaded.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Origin<'a> {
-    /// Its name in messages.
+    /// The name shown in diagnostics.
     pub(super) name: Cow<'a, str>,
-    /// The base of its relative paths, from the project directory; empty for the project directory itself.
+    /// Base directory for relative paths, relative to the project directory. Empty for the project directory itself.
     pub(super) directory: String,
     /// Variables from the env files of the `include` entries that lead to it.
     pub(super) variables: Rc<BTreeMap<String, String>>,
 }
 
 impl Origin<'_> {
-    /// A path written in this file, as seen from the project directory.
+    /// Rebases a path written in this file onto the project directory.
     pub(super) fn resolve(&self, path: &str) -> String {
         if self.directory.is_empty() || path.starts_with(['/', '~']) {
             return path.to_owned();
@@ -49,7 +49,7 @@ pub(super) fn clean(path: &str) -> String {
     }
 }
 
-/// An absolute path as seen from the directory of `file`, which is absolute or relative to `pwd`.
+/// Makes an absolute path relative to the directory of `file`, which is absolute or relative to `pwd`.
 pub(super) fn relative(path: &str, pwd: &str, file: &str) -> String {
     let base = if file.starts_with('/') { parent(file) } else { parent(&format!("{pwd}/{file}")) };
     let [base, path] =

@@ -1,4 +1,4 @@
-//! `ports:` in its short and its long form, with ranges.
+//! `ports:` in short and long syntax, including ranges.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,21 +8,21 @@ use model::service::{Port, Protocol};
 
 use super::problem::Problems;
 use super::service::unsupported;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{MAX_PORTS, keys};
 
-/// A port in the words of a file.
+/// The unparsed fields of a port mapping.
 #[derive(Debug, Clone, Copy, Default)]
-struct Words<'t> {
+struct RawPort<'t> {
     host_ip: Option<&'t str>,
     host: Option<&'t str>,
     container: &'t str,
     protocol: Option<&'t str>,
 }
 
-/// The published ports of a service, each with where it stands.
-pub(super) fn read(at: &At, problems: &mut Problems<'_>) -> Vec<(Port, At)> {
-    let mut ports: BTreeMap<Port, (Port, At)> = BTreeMap::new();
+/// Returns the published ports of a service, each with its source location.
+pub(super) fn read(at: &Cursor, problems: &mut Problems<'_>) -> Vec<(Port, Cursor)> {
+    let mut ports: BTreeMap<Port, (Port, Cursor)> = BTreeMap::new();
     for item in at.items(problems) {
         for mut port in if item.is_map() { long(&item, problems) } else { short(&item, problems) } {
             // The same port on `0.0.0.0` and on `::` is one port on every address.
@@ -44,12 +44,12 @@ pub(super) fn read(at: &At, problems: &mut Problems<'_>) -> Vec<(Port, At)> {
 }
 
 /// `expose:` as the Engine API's `ExposedPorts`. It opens nothing, but reverse proxies read it.
-pub(super) fn exposed(at: &At, problems: &mut Problems<'_>) -> Option<serde_json::Value> {
+pub(super) fn exposed(at: &Cursor, problems: &mut Problems<'_>) -> Option<serde_json::Value> {
     let mut ports = serde_json::Map::new();
     for item in at.items(problems) {
         let Some(text) = item.text(problems) else { continue };
-        let words = cut(&text);
-        match range(words.container).and_then(|range| Ok((range, protocol(words.protocol)?))) {
+        let raw = split_short(&text);
+        match range(raw.container).and_then(|range| Ok((range, protocol(raw.protocol)?))) {
             Ok((range, _)) if ports.len() + range.len() > MAX_PORTS => problems
                 .warn(&item, format!("ignored: at most {MAX_PORTS} ports are listed; all stay reachable")),
             Ok((range, protocol)) => {
@@ -61,11 +61,11 @@ pub(super) fn exposed(at: &At, problems: &mut Problems<'_>) -> Option<serde_json
     (!ports.is_empty()).then_some(ports.into())
 }
 
-/// The ports of one entry, with its problems reported.
-fn checked(words: &Words<'_>, item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
-    let ports = published(words).map_err(|reason| problems.error(item, reason)).unwrap_or_default();
+/// Returns the ports of one entry and reports its problems.
+fn validate(raw: &RawPort<'_>, item: &Cursor, problems: &mut Problems<'_>) -> Vec<Port> {
+    let ports = published(raw).map_err(|reason| problems.error(item, reason)).unwrap_or_default();
     if let [port] = &ports[..]
-        && words.host.and_then(|host| range(host).ok()).is_some_and(|hosts| hosts.len() > 1)
+        && raw.host.and_then(|host| range(host).ok()).is_some_and(|hosts| hosts.len() > 1)
     {
         problems
             .warn(item, format!("uses port {}, the first of the range; all replicas share it", port.host));
@@ -73,12 +73,12 @@ fn checked(words: &Words<'_>, item: &At, problems: &mut Problems<'_>) -> Vec<Por
     ports
 }
 
-/// What makes two entries of several files the same port.
+/// The key that identifies a port when merging files.
 pub(super) fn merge_key(item: &Node) -> Option<String> {
     let field = |name: &str| item.get(name).and_then(|node| node.text());
-    let words = match &item.value {
-        Value::Scalar(scalar) => cut(&scalar.text),
-        Value::Map(_) => Words {
+    let raw = match &item.value {
+        Value::Scalar(scalar) => split_short(&scalar.text),
+        Value::Map(_) => RawPort {
             host_ip: field("host_ip"),
             host: field("published"),
             container: field("target")?,
@@ -86,17 +86,17 @@ pub(super) fn merge_key(item: &Node) -> Option<String> {
         },
         Value::List(_) => return None,
     };
-    let Words { host_ip, host, container, protocol } = words;
+    let RawPort { host_ip, host, container, protocol } = raw;
     let (host_ip, host) = (host_ip.unwrap_or("0.0.0.0"), host.unwrap_or_default());
     Some(format!("{host_ip}|{host}|{container}|{}", protocol.unwrap_or("tcp")))
 }
 
-fn short(item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
+fn short(item: &Cursor, problems: &mut Problems<'_>) -> Vec<Port> {
     let Some(text) = item.text(problems) else { return Vec::new() };
-    checked(&cut(&text), item, problems)
+    validate(&split_short(&text), item, problems)
 }
 
-fn long(item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
+fn long(item: &Cursor, problems: &mut Problems<'_>) -> Vec<Port> {
     let mut texts: [Option<String>; 4] = [const { None }; 4];
     const FIELDS: [&str; 4] = ["host_ip", "published", "target", "protocol"];
     for (key, value) in item.entries(problems) {
@@ -112,32 +112,32 @@ fn long(item: &At, problems: &mut Problems<'_>) -> Vec<Port> {
         return Vec::new();
     };
     let (host_ip, host, protocol) = (host_ip.as_deref(), host.as_deref(), protocol.as_deref());
-    checked(&Words { host_ip, host, container, protocol }, item, problems)
+    validate(&RawPort { host_ip, host, container, protocol }, item, problems)
 }
 
-/// `[[ip:]host:]container[/protocol]`. An address of version 6 may stand in brackets.
-fn cut(text: &str) -> Words<'_> {
+/// Splits `[[ip:]host:]container[/protocol]`. An IPv6 address may be in brackets.
+fn split_short(text: &str) -> RawPort<'_> {
     let (rest, protocol) = match text.rsplit_once('/') {
         Some((rest, protocol)) => (rest, Some(protocol)),
         None => (text, None),
     };
     let Some((left, container)) = rest.rsplit_once(':') else {
-        return Words { container: rest, protocol, ..Words::default() };
+        return RawPort { container: rest, protocol, ..RawPort::default() };
     };
     let (host_ip, host) = match left.rsplit_once(':') {
         Some((ip, host)) => (Some(ip), Some(host)),
 
         None => (None, Some(left)),
     };
-    Words { host_ip, host: host.filter(|host| !host.is_empty()), container, protocol }
+    RawPort { host_ip, host: host.filter(|host| !host.is_empty()), container, protocol }
 }
 
-fn published(words: &Words<'_>) -> Result<Vec<Port>, String> {
-    let host_ip = words.host_ip.filter(|ip| !ip.is_empty()).map(address).transpose()?;
-    let protocol = protocol(words.protocol)?;
-    let container = range(words.container)?;
+fn published(raw: &RawPort<'_>) -> Result<Vec<Port>, String> {
+    let host_ip = raw.host_ip.filter(|ip| !ip.is_empty()).map(address).transpose()?;
+    let protocol = protocol(raw.protocol)?;
+    let container = range(raw.container)?;
     let port = |(host, container)| Port { host, container, protocol, host_ip };
-    let Some(host) = words.host.filter(|host| !matches!(*host, "" | "0")) else {
+    let Some(host) = raw.host.filter(|host| !matches!(*host, "" | "0")) else {
         return Ok(std::iter::repeat(0).zip(container).map(port).collect());
     };
     let host = range(host)?;
@@ -149,33 +149,33 @@ fn published(words: &Words<'_>) -> Result<Vec<Port>, String> {
 
 fn address(text: &str) -> Result<IpAddr, String> {
     let plain = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    plain.parse().map_err(|_| format!("{} is not an IP address", shown(text)))
+    plain.parse().map_err(|_| format!("{} is not an IP address", quoted(text)))
 }
 
 fn protocol(text: Option<&str>) -> Result<Protocol, String> {
     match text.map(str::to_ascii_lowercase).as_deref() {
         None | Some("" | "tcp") => Ok(Protocol::Tcp),
         Some("udp") => Ok(Protocol::Udp),
-        Some(other) => Err(format!("unsupported protocol {}; use tcp or udp", shown(other))),
+        Some(other) => Err(format!("unsupported protocol {}; use tcp or udp", quoted(other))),
     }
 }
 
 /// `80` or `80-90`.
 fn range(text: &str) -> Result<std::ops::RangeInclusive<u16>, String> {
-    let bad = || {
+    let invalid = || {
         format!(
             "{} is not a valid port; write a number from 1 to 65535, or a range such as 8000-8010",
-            shown(text)
+            quoted(text)
         )
     };
     let port = |text: &str| {
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse::<u16>().ok().filter(|port| digits && *port > 0).ok_or_else(bad)
+        text.parse::<u16>().ok().filter(|port| digits && *port > 0).ok_or_else(invalid)
     };
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (port(first)?, port(last)?);
     if first > last {
-        return Err(bad());
+        return Err(invalid());
     }
     Ok(first..=last)
 }
@@ -184,16 +184,16 @@ fn range(text: &str) -> Result<std::ops::RangeInclusive<u16>, String> {
 mod tests {
     use super::*;
 
-    fn of(text: &str) -> Result<Vec<String>, String> {
+    fn parse(text: &str) -> Result<Vec<String>, String> {
         let show = |port: Port| {
             let ip = port.host_ip.map_or(String::new(), |ip| format!("{ip} "));
             format!("{ip}{}->{}/{}", port.host, port.container, port.protocol)
         };
-        Ok(published(&cut(text))?.into_iter().map(show).collect())
+        Ok(published(&split_short(text))?.into_iter().map(show).collect())
     }
 
     #[test]
-    fn short_forms_are_cut_from_the_right() {
+    fn short_syntax_is_split_from_the_right() {
         for (text, ports) in [
             ("8080:80", vec!["8080->80/tcp"]),
             ("80-81", vec!["0->80/tcp", "0->81/tcp"]),
@@ -205,17 +205,17 @@ mod tests {
             ("::1:8080:80", vec!["::1 8080->80/tcp"]),
             ("3000-3001:4000-4001", vec!["3000->4000/tcp", "3001->4001/tcp"]),
         ] {
-            assert_eq!(of(text).unwrap(), ports, "{text}");
+            assert_eq!(parse(text).unwrap(), ports, "{text}");
         }
     }
 
     #[test]
-    fn what_is_no_port_is_refused() {
+    fn rejects_invalid_ports() {
         for text in ["a:80", "127.0.0.1:80", "65536:80", "80:", "9-8:9-8", "+80:80", "80:80-"] {
-            assert!(of(text).unwrap_err().contains("is not a valid port"), "{text}");
+            assert!(parse(text).unwrap_err().contains("is not a valid port"), "{text}");
         }
-        assert!(of("8000-8010:80-81").unwrap_err().contains("as many ports"));
-        assert!(of("80:80/sctp").unwrap_err().contains("sctp"));
-        assert!(of("host:80:80").unwrap_err().contains("is not an IP address"));
+        assert!(parse("8000-8010:80-81").unwrap_err().contains("as many ports"));
+        assert!(parse("80:80/sctp").unwrap_err().contains("sctp"));
+        assert!(parse("host:80:80").unwrap_err().contains("is not an IP address"));
     }
 }

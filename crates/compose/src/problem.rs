@@ -1,27 +1,27 @@
-//! What is wrong with Compose files, and the list where it is gathered.
+//! Diagnostics for Compose files, and their collector.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 
 use super::SourceFile;
 use super::origin::Origin;
-use super::walk::At;
+use super::walk::Cursor;
 
 pub use model::document::Severity;
-use model::document::tree::Place;
+use model::document::tree::Position;
 
-/// More problems than these are not told.
+/// Maximum number of errors reported.
 const MAX_PROBLEMS: usize = 200;
 
-/// The most warnings of each priority below [`Priority::Serious`].
+/// Maximum number of warnings for each priority below `Priority::Serious`.
 const MAX_WARNINGS: usize = 100;
-/// Only bounds the output for hostile files.
+/// Maximum number of serious warnings. Only bounds the output for hostile files.
 const MAX_SERIOUS: usize = 2000;
 
 /// The order of warnings. Each priority has its own limit, so many of one never hide those of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
-    /// It endangers the host, or drops part of what the service was told to do.
+    /// Endangers the host, or drops part of the service's definition.
     Serious,
     /// Anything else.
     Normal,
@@ -29,22 +29,21 @@ pub enum Priority {
     Low,
 }
 
-/// Something that is wrong or odd.
+/// An error or warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// The name of the file; empty when it is about none.
+    /// The file name; empty if the problem concerns no single file.
     pub file: String,
-    /// From 1; 0: it is about the whole file.
+    /// 1-based line; 0 for the whole file.
     pub line: u32,
-    /// In characters from 1; 0: it is about the whole line.
+    /// 1-based column in characters; 0 for the whole line.
     pub column: u32,
-    /// Where in the tree, such as `services.web.ports[0]`; empty: the whole.
+    /// Key path, such as `services.web.ports[0]`; empty for the root.
     pub path: String,
-    /// How bad it is.
     pub severity: Severity,
-    /// Where it ranks among the warnings.
+    /// Sort order among warnings.
     pub priority: Priority,
-    /// What it is and what to do.
+    /// The message, with a suggested fix.
     pub text: String,
 }
 
@@ -69,16 +68,16 @@ impl fmt::Display for Problem {
     }
 }
 
-/// The list.
+/// Collects, deduplicates and limits problems.
 pub(super) struct Problems<'a> {
-    /// By the file number of a [`Place`].
+    /// Indexed by the file number of a `Place`.
     files: Vec<Origin<'a>>,
-    list: Vec<(Place, Problem)>,
-    said: HashSet<(Place, String)>,
+    list: Vec<(Position, Problem)>,
+    reported: HashSet<(Position, String)>,
     /// The values that were written as `${PWD}…`.
-    pub(super) from_pwd: HashSet<Place>,
+    pub(super) from_pwd: HashSet<Position>,
     errors: usize,
-    /// How many errors and how many warnings of each priority are listed.
+    /// Number of listed errors (`None`) and of listed warnings per priority.
     listed: BTreeMap<Option<Priority>, usize>,
     dropped: usize,
 }
@@ -89,7 +88,7 @@ impl<'a> Problems<'a> {
         Self {
             files,
             list: Vec::new(),
-            said: HashSet::new(),
+            reported: HashSet::new(),
             from_pwd: HashSet::new(),
             errors: 0,
             listed: BTreeMap::new(),
@@ -97,27 +96,27 @@ impl<'a> Problems<'a> {
         }
     }
 
-    pub(super) fn error(&mut self, at: &At, text: impl Into<String>) {
+    pub(super) fn error(&mut self, at: &Cursor, text: impl Into<String>) {
         self.push(at.place, &at.path, None, text.into());
     }
 
-    pub(super) fn warn(&mut self, at: &At, text: impl Into<String>) {
+    pub(super) fn warn(&mut self, at: &Cursor, text: impl Into<String>) {
         self.push(at.place, &at.path, Some(Priority::Normal), text.into());
     }
 
-    pub(super) fn error_at(&mut self, place: Place, path: &str, text: impl Into<String>) {
+    pub(super) fn error_at(&mut self, place: Position, path: &str, text: impl Into<String>) {
         self.push(place, path, None, text.into());
     }
 
-    pub(super) fn warn_at(&mut self, place: Place, path: &str, text: impl Into<String>) {
+    pub(super) fn warn_at(&mut self, place: Position, path: &str, text: impl Into<String>) {
         self.push(place, path, Some(Priority::Normal), text.into());
     }
 
-    pub(super) fn warn_serious(&mut self, at: &At, text: impl Into<String>) {
+    pub(super) fn warn_serious(&mut self, at: &Cursor, text: impl Into<String>) {
         self.push(at.place, &at.path, Some(Priority::Serious), text.into());
     }
 
-    pub(super) fn warn_unset(&mut self, place: Place, path: &str, name: &str) {
+    pub(super) fn warn_unset(&mut self, place: Position, path: &str, name: &str) {
         self.push(
             place,
             path,
@@ -126,8 +125,8 @@ impl<'a> Problems<'a> {
         );
     }
 
-    /// Something about the files as a whole.
-    pub(super) fn error_of_all(&mut self, text: impl Into<String>) {
+    /// Adds an error that concerns the project as a whole.
+    pub(super) fn project_error(&mut self, text: impl Into<String>) {
         let problem = Problem {
             file: String::new(),
             line: 0,
@@ -138,14 +137,14 @@ impl<'a> Problems<'a> {
             text: text.into(),
         };
         self.errors += 1;
-        self.list.push((Place::default(), problem));
+        self.list.push((Position::default(), problem));
     }
 
     pub(super) fn has_errors(&self) -> bool {
         self.errors > 0
     }
 
-    /// Whether nothing more is told, so that nobody needs to think of good words.
+    /// Whether the error limit is reached, so that callers can skip building expensive messages.
     pub(super) fn is_full(&self) -> bool {
         self.listed.get(&None).is_some_and(|count| *count >= MAX_PROBLEMS)
     }
@@ -157,21 +156,21 @@ impl<'a> Problems<'a> {
         Some(number)
     }
 
-    pub(super) fn origin(&self, place: Place) -> Origin<'a> {
+    pub(super) fn origin(&self, place: Position) -> Origin<'a> {
         self.files.get(usize::from(place.file)).cloned().unwrap_or_default()
     }
 
-    pub(super) fn file_name(&self, place: Place) -> String {
+    pub(super) fn file_name(&self, place: Position) -> String {
         self.origin(place).name.into_owned()
     }
 
-    /// `compose.yaml:3:5`
-    pub(super) fn shown_place(&self, place: Place) -> String {
+    /// Formats a position as `compose.yaml:3:5`.
+    pub(super) fn format_place(&self, place: Position) -> String {
         format!("{}:{}:{}", self.file_name(place), place.line, place.column)
     }
 
     /// Adds a warning of this priority, or else an error.
-    fn push(&mut self, place: Place, path: &str, warning: Option<Priority>, text: String) {
+    fn push(&mut self, place: Position, path: &str, warning: Option<Priority>, text: String) {
         self.errors += usize::from(warning.is_none());
         let (severity, limit) = match warning {
             None => (Severity::Error, MAX_PROBLEMS),
@@ -183,13 +182,13 @@ impl<'a> Problems<'a> {
             self.dropped += 1;
             return;
         }
-        // What an anchor or `extends` brings to many services is wrong once.
-        if !self.said.insert((place, text.clone())) {
+        // Report a value only once, even if an anchor or `extends` copies it into many services.
+        if !self.reported.insert((place, text.clone())) {
             return;
         }
         *listed += 1;
         let priority = warning.unwrap_or(Priority::Normal);
-        let Place { line, column, .. } = place;
+        let Position { line, column, .. } = place;
         let problem = Problem {
             file: self.file_name(place),
             line,
@@ -202,7 +201,7 @@ impl<'a> Problems<'a> {
         self.list.push((place, problem));
     }
 
-    /// In the order of files and lines. Without errors, by priority first.
+    /// Returns the problems in file and line order. If there are no errors, sorts by priority first.
     pub(super) fn into_list(mut self) -> Vec<Problem> {
         self.list.sort_by_key(|(place, problem)| ((self.errors == 0).then_some(problem.priority), *place));
         let mut list: Vec<Problem> = self.list.into_iter().map(|(_, problem)| problem).collect();

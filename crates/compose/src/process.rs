@@ -1,14 +1,14 @@
-//! The process in a container: its image, what it runs, as whom, and how it ends.
+//! The container's process: image, command, user and stop behaviour.
 
 use model::service::{ImageRef, Pull};
 
 use super::problem::Problems;
 use super::service::Draft;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{deploy, shell, values};
 
-/// Keys about the process in the container. Whether the key was one.
-pub(super) fn read(key: &str, value: &At, draft: &mut Draft, problems: &mut Problems<'_>) -> bool {
+/// Reads a process-related service key. Returns whether it was handled.
+pub(super) fn read(key: &str, value: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) -> bool {
     let container = &mut draft.container;
     match key {
         "command" => container.command = command(value, problems),
@@ -36,8 +36,8 @@ pub(super) fn read(key: &str, value: &At, draft: &mut Draft, problems: &mut Prob
     true
 }
 
-/// The image that a service names.
-pub(super) fn image(at: &At, problems: &mut Problems<'_>) -> Option<ImageRef> {
+/// Parses the service's image reference.
+pub(super) fn image(at: &Cursor, problems: &mut Problems<'_>) -> Option<ImageRef> {
     let is_built = at.get("build").is_some_and(|build| !build.is_null());
     let Some(value) = at.get("image").filter(|value| !(value.is_null() || is_built && value.is_off())) else {
         if !is_built {
@@ -49,14 +49,14 @@ pub(super) fn image(at: &At, problems: &mut Problems<'_>) -> Option<ImageRef> {
     text.parse().map_err(|error: model::service::InvalidImage| problems.error(&value, error.to_string())).ok()
 }
 
-/// A text that is cut into words, or a list of words. An empty one takes away what the image has.
-pub(super) fn command(at: &At, problems: &mut Problems<'_>) -> Option<Vec<String>> {
+/// Parses a string that is split into words, or a list of words. An empty value clears the image's default.
+pub(super) fn command(at: &Cursor, problems: &mut Problems<'_>) -> Option<Vec<String>> {
     if at.is_list() {
         return Some(at.texts(problems));
     }
     let text = at.text(problems)?;
     let (words, operator) = shell::words(&text)
-        .map_err(|reason| problems.error(at, format!("{}: {reason}", shown(&text))))
+        .map_err(|reason| problems.error(at, format!("{}: {reason}", quoted(&text))))
         .ok()?;
     if let Some(operator) = operator {
         let fix = "write [\"sh\", \"-c\", \"…\"] to use a shell";
@@ -68,7 +68,7 @@ pub(super) fn command(at: &At, problems: &mut Problems<'_>) -> Option<Vec<String
     Some(words)
 }
 
-fn user(at: &At, problems: &mut Problems<'_>) -> Option<String> {
+fn user(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
     let text = at.text(problems)?;
     let is_part = |part: &str| {
         part.len() <= 64
@@ -81,13 +81,13 @@ fn user(at: &At, problems: &mut Problems<'_>) -> Option<String> {
     if !is_user {
         problems.error(
             at,
-            format!("{} is not a valid user: a name or number, with a group after a colon", shown(&text)),
+            format!("{} is not a valid user: a name or number, with a group after a colon", quoted(&text)),
         );
     }
     Some(text)
 }
 
-fn signal(at: &At, problems: &mut Problems<'_>) -> Option<String> {
+fn signal(at: &Cursor, problems: &mut Problems<'_>) -> Option<String> {
     let text = at.text(problems)?.to_ascii_uppercase();
     if text.parse::<u8>().is_ok_and(|number| (1..=64).contains(&number)) {
         return Some(text);
@@ -101,13 +101,13 @@ fn signal(at: &At, problems: &mut Problems<'_>) -> Option<String> {
     if !is_known {
         problems.error(
             at,
-            format!("{} is not a valid signal; write SIGTERM or a number from 1 to 64", shown(&name)),
+            format!("{} is not a valid signal; write SIGTERM or a number from 1 to 64", quoted(&name)),
         );
     }
     Some(name)
 }
 
-fn pull(at: &At, problems: &mut Problems<'_>) -> Pull {
+fn pull(at: &Cursor, problems: &mut Problems<'_>) -> Pull {
     let text = at.text(problems).unwrap_or_default();
     match text.as_str() {
         "missing" | "if_not_present" | "build" => {}
@@ -118,7 +118,7 @@ fn pull(at: &At, problems: &mut Problems<'_>) -> Pull {
             return Pull::Always;
         }
         _ => {
-            problems.error(at, format!("invalid pull policy {}; use always, missing or never", shown(&text)))
+            problems.error(at, format!("invalid pull policy {}; use always, missing or never", quoted(&text)))
         }
     }
     Pull::Missing

@@ -1,21 +1,22 @@
-//! From texts to one tree: YAML, interpolation, `include`, `extends`, and each document merged over those before it.
+//! Loads files into one tree: parses YAML, interpolates, resolves `include` and `extends`, and merges each document
+//! over the previous ones.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use model::document::go_yaml;
-use model::document::tree::{Entry, Node, ParseError, Place, Scalar, Value};
+use model::document::tree::{Entry, Node, ParseError, Position, Scalar, Value};
 use model::document::yaml;
 use model::document::yaml::{Budget, MAX_NODES, Yaml};
 
-use super::interpolate::Replacing;
+use super::interpolate::Interpolator;
 use super::merge::{self, Tags};
 use super::origin::Origin;
 use super::problem::Problems;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{Fallback, Input, Lookup, MAX_EXPANDED, MAX_FILES, MAX_LOADED, MAX_TEXT, extends, include};
 
-/// The most YAML documents in one file.
+/// Maximum number of YAML documents per file.
 const MAX_DOCUMENTS: usize = 32;
 
 /// Loads the files of a project, within limits that all of them share.
@@ -30,7 +31,7 @@ pub(super) struct Loader<'a> {
     nodes: Budget,
     /// How many more bytes may be read or produced by interpolation.
     bytes: usize,
-    /// Unset variables that have had their warning.
+    /// Unset variables that were already reported.
     reported: BTreeSet<String>,
 }
 
@@ -40,7 +41,7 @@ pub(super) fn predefined(input: &Input<'_>) -> BTreeMap<String, String> {
     name.map(|name| ("COMPOSE_PROJECT_NAME".to_owned(), name)).into_iter().collect()
 }
 
-/// The last non-empty `name:`, whatever else is wrong with the files.
+/// Returns the last non-empty `name:`, ignoring other errors in the files.
 pub(super) fn name(input: &Input<'_>) -> Option<String> {
     let (mut loader, mut problems) = (Loader::new(input.env, input.env_files), Problems::new(input.files));
     let documents = input.files.iter().filter_map(|file| loader.documents(file.text, 0, &mut problems));
@@ -48,16 +49,16 @@ pub(super) fn name(input: &Input<'_>) -> Option<String> {
     names.rev().find(|name| !name.is_empty())
 }
 
-/// All files as one tree. `None` when there is none; the problems say why.
-pub(super) fn tree(input: &Input<'_>, problems: &mut Problems<'_>) -> Option<At> {
+/// Merges all files into one tree. Returns `None` after reporting the errors.
+pub(super) fn tree(input: &Input<'_>, problems: &mut Problems<'_>) -> Option<Cursor> {
     if input.files.is_empty() || input.files.len() > MAX_FILES {
-        problems.error_of_all(format!("a project has 1 to {MAX_FILES} files"));
+        problems.project_error(format!("a project has 1 to {MAX_FILES} files"));
         return None;
     }
     let predefined = predefined(input);
     let env = Fallback(&predefined, input.env);
     let mut loader = Loader::new(&env, input.env_files);
-    let mut root = merge::map(Place::default(), Vec::new());
+    let mut root = merge::map(Position::default(), Vec::new());
     for (number, file) in (0..).zip(input.files) {
         for document in loader.documents(file.text, number, problems)? {
             root = loader.apply(&root, &document, problems)?;
@@ -66,11 +67,11 @@ pub(super) fn tree(input: &Input<'_>, problems: &mut Problems<'_>) -> Option<At>
     if problems.has_errors() {
         return None;
     }
-    if root.weight() > MAX_NODES || expanded(&root) > MAX_EXPANDED {
-        problems.error_of_all("the files are too large after resolving anchors and extends");
+    if root.weight() > MAX_NODES || expanded_size(&root) > MAX_EXPANDED {
+        problems.project_error("the files are too large after resolving anchors and extends");
         return None;
     }
-    Some(At::root(root))
+    Some(Cursor::root(root))
 }
 
 impl<'a> Loader<'a> {
@@ -105,18 +106,18 @@ impl<'a> Loader<'a> {
         &mut self,
         path: &str,
         is_required: bool,
-        at: &At,
+        at: &Cursor,
         problems: &mut Problems<'_>,
     ) -> Option<String> {
         let Some(text) = self.texts.get(path).or_else(|| (!is_required).then(String::new)) else {
             problems.error(at, not_found(path));
             return None;
         };
-        self.spend(text.len(), at, problems).then_some(text)
+        self.charge_budget(text.len(), at, problems).then_some(text)
     }
 
     /// Counts text against the limit, and returns whether it fits.
-    pub(super) fn spend(&mut self, bytes: usize, at: &At, problems: &mut Problems<'_>) -> bool {
+    pub(super) fn charge_budget(&mut self, bytes: usize, at: &Cursor, problems: &mut Problems<'_>) -> bool {
         self.bytes = self.bytes.saturating_sub(bytes);
         if self.bytes == 0 {
             problems.error(
@@ -131,7 +132,7 @@ impl<'a> Loader<'a> {
     pub(super) fn open<'f>(
         &mut self,
         origin: Origin<'f>,
-        at: &At,
+        at: &Cursor,
         problems: &mut Problems<'f>,
     ) -> Option<Vec<Arc<Node>>> {
         if at.node.text().is_some_and(|path| path.contains("://") || path.starts_with("git@")) {
@@ -151,44 +152,47 @@ impl<'a> Loader<'a> {
 
     /// The documents of a text, interpolated.
     fn documents(&mut self, text: &str, file: u16, problems: &mut Problems<'_>) -> Option<Vec<Arc<Node>>> {
-        let start = Place { file, line: 0, column: 0 };
+        let start = Position { file, line: 0, column: 0 };
         let (roots, tags) = parse(text, file, &mut self.nodes)
-            .map_err(|error| problems.error_at(error.place, "", error.reason))
+            .map_err(|error| problems.error_at(error.position, "", error.reason))
             .ok()?;
         let stray = roots.iter().find(|root| !matches!(root.value, Value::Map(_)));
         if roots.is_empty() || stray.is_some() {
-            problems.error_at(stray.map_or(start, |root| root.place), "", "must be a map with services:");
+            problems.error_at(stray.map_or(start, |root| root.position), "", "must be a map with services:");
             return None;
         }
         self.tags.add(tags, problems);
         let variables = problems.origin(start).variables;
         let env = Fallback(self.env, &*variables);
-        let replacing = Replacing { env: &env, unset: BTreeSet::new(), budget: self.bytes };
-        let mut pass = Pass {
-            replacing,
+        let interpolator = Interpolator { env: &env, unset: BTreeSet::new(), budget: self.bytes };
+        let mut pass = InterpolationPass {
+            interpolator,
             reported: &mut self.reported,
             problems,
-            done: HashMap::new(),
+            cache: HashMap::new(),
             path: Vec::new(),
         };
         let documents = roots.iter().map(|root| pass.root(root)).collect();
-        self.bytes = pass.replacing.budget;
+        self.bytes = pass.interpolator.budget;
         Some(documents)
     }
 }
 
 /// The error for a text file that the caller does not have. The console matches its wording to ask for the file.
 pub(super) fn not_found(path: &str) -> String {
-    format!("the file {} was not given or does not exist; check the path", shown(path))
+    format!("the file {} was not given or does not exist; check the path", quoted(path))
 }
 
 /// The non-empty documents of a file, and the tags in them.
-type Parsed = (Vec<Arc<Node>>, Vec<(Place, String)>);
+type Parsed = (Vec<Arc<Node>>, Vec<(Position, String)>);
 
 fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseError> {
-    let place = Place { file, line: 0, column: 0 };
+    let place = Position { file, line: 0, column: 0 };
     if text.len() > MAX_TEXT {
-        return Err(ParseError { place, reason: format!("the file exceeds {} MiB", MAX_TEXT >> 20) });
+        return Err(ParseError {
+            position: place,
+            reason: format!("the file exceeds {} MiB", MAX_TEXT >> 20),
+        });
     }
     // YAML reads all three line endings as a line feed.
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
@@ -197,12 +201,12 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
         // Earlier documents become blank lines, which keeps the line numbers.
         let lines = (0..).zip(text.split_inclusive('\n'));
         let rest: String = lines.map(|(index, line)| if index < skipped { "\n" } else { line }).collect();
-        let (Yaml { root, second, tags }, left) = go_yaml::parse(&rest, |text| {
-            let mut left = budget.clone();
-            Ok((yaml::parse(text, file, &mut left)?, left))
+        let (Yaml { root, second, tags }, remaining) = go_yaml::parse(&rest, |text| {
+            let mut remaining = budget.clone();
+            Ok((yaml::parse(text, file, &mut remaining)?, remaining))
         })
-        .map_err(|error| explained(&text, &error))?;
-        *budget = left;
+        .map_err(|error| with_hint(&text, &error))?;
+        *budget = remaining;
         roots.extend(root.filter(|root| !is_null(root)));
         all_tags.extend(tags);
         match second {
@@ -211,14 +215,15 @@ fn parse(text: &str, file: u16, budget: &mut Budget) -> Result<Parsed, ParseErro
         }
     }
     Err(ParseError {
-        place,
+        position: place,
         reason: format!("more than {MAX_DOCUMENTS} YAML documents; combine some of them"),
     })
 }
 
-/// A syntax error, with the fix where its cause is invisible in an editor.
-fn explained(text: &str, error: &ParseError) -> ParseError {
-    let near = (1..=error.place.line).zip(text.lines()).filter(|(number, _)| number + 1 >= error.place.line);
+/// Adds a hint to a syntax error whose cause is invisible in an editor.
+fn with_hint(text: &str, error: &ParseError) -> ParseError {
+    let near =
+        (1..=error.position.line).zip(text.lines()).filter(|(number, _)| number + 1 >= error.position.line);
     let hints = near.filter_map(|(number, line)| {
         if line.contains('\u{a0}') {
             return Some(format!("; replace the no-break space in line {number} with a space"));
@@ -226,56 +231,56 @@ fn explained(text: &str, error: &ParseError) -> ParseError {
         line.trim_start_matches(' ').starts_with('\t').then(|| format!("; indent line {number} with spaces"))
     });
     ParseError {
-        place: error.place,
+        position: error.position,
         reason: format!("invalid YAML: {}{}", error.reason, hints.take(1).collect::<String>()),
     }
 }
 
 fn is_null(node: &Node) -> bool {
-    matches!(node.value, Value::Scalar(_)) && node.is_nothing()
+    matches!(node.value, Value::Scalar(_)) && node.is_null_or_empty()
 }
 
 /// Interpolates one file. Shared nodes stay shared, so that aliases cost nothing.
-struct Pass<'a, 'f> {
-    replacing: Replacing<'a>,
+struct InterpolationPass<'a, 'f> {
+    interpolator: Interpolator<'a>,
     reported: &'a mut BTreeSet<String>,
     problems: &'a mut Problems<'f>,
-    done: HashMap<*const Node, Arc<Node>>,
+    cache: HashMap<*const Node, Arc<Node>>,
     path: Vec<String>,
 }
 
-impl Pass<'_, '_> {
+impl InterpolationPass<'_, '_> {
     /// Top-level extensions only exist to be aliased, and each alias is followed where it is used.
     fn root(&mut self, root: &Node) -> Arc<Node> {
         let read =
             root.entries().iter().filter(|entry| !entry.key.starts_with("x-") || entry.key == "x-muster");
-        merge::map(root.place, read.map(|entry| self.entry(entry)).collect())
+        merge::map(root.position, read.map(|entry| self.entry(entry)).collect())
     }
 
     fn entry(&mut self, entry: &Entry) -> Entry {
         self.path.push(entry.key.chars().take(64).collect());
         let value = self.node(&entry.value);
         self.path.pop();
-        Entry { key: entry.key.clone(), place: entry.place, value }
+        Entry { key: entry.key.clone(), position: entry.position, value }
     }
 
     fn node(&mut self, node: &Arc<Node>) -> Arc<Node> {
-        if let Some(done) = self.done.get(&Arc::as_ptr(node)) {
+        if let Some(done) = self.cache.get(&Arc::as_ptr(node)) {
             return Arc::clone(done);
         }
-        let replaced = match &node.value {
+        let interpolated = match &node.value {
             Value::Scalar(scalar) => self.scalar(node, scalar),
             Value::List(items) => {
                 let items = items.iter().map(|item| self.node(item)).collect();
-                Arc::new(Node::new(node.place, Value::List(items)))
+                Arc::new(Node::new(node.position, Value::List(items)))
             }
             Value::Map(entries) => {
                 let entries = entries.iter().map(|entry| self.entry(entry)).collect();
-                Arc::new(Node::new(node.place, Value::Map(entries)))
+                Arc::new(Node::new(node.position, Value::Map(entries)))
             }
         };
-        self.done.insert(Arc::as_ptr(node), Arc::clone(&replaced));
-        replaced
+        self.cache.insert(Arc::as_ptr(node), Arc::clone(&interpolated));
+        interpolated
     }
 
     fn scalar(&mut self, node: &Arc<Node>, scalar: &Scalar) -> Arc<Node> {
@@ -283,31 +288,33 @@ impl Pass<'_, '_> {
             return Arc::clone(node);
         }
         if ["$PWD", "${PWD"].iter().any(|start| scalar.text.starts_with(start)) {
-            self.problems.from_pwd.insert(node.place);
+            self.problems.from_pwd.insert(node.position);
         }
-        let replacing = &mut self.replacing;
-        let text = match replacing.text(&scalar.text) {
+        let interpolator = &mut self.interpolator;
+        let text = match interpolator.expand(&scalar.text) {
             Ok(text) => text,
             Err(reason) => {
-                self.problems.error_at(node.place, &self.path.join("."), reason);
+                self.problems.error_at(node.position, &self.path.join("."), reason);
                 String::new()
             }
         };
-        for name in std::mem::take(&mut replacing.unset) {
+        for name in std::mem::take(&mut interpolator.unset) {
             if self.reported.insert(name.clone()) {
-                self.problems.warn_unset(node.place, &self.path.join("."), &name);
+                self.problems.warn_unset(node.position, &self.path.join("."), &name);
             }
         }
-        // An empty variable is an empty text, where nothing at all would be null.
-        Arc::new(Node::new(node.place, Value::Scalar(Scalar { text, is_text: true })))
+        // An empty variable yields an empty string, not null.
+        Arc::new(Node::new(node.position, Value::Scalar(Scalar { text, is_text: true })))
     }
 }
 
-/// How much text a walk meets.
-fn expanded(node: &Node) -> usize {
+/// Total text size of a tree with aliases expanded.
+fn expanded_size(node: &Node) -> usize {
     match &node.value {
         Value::Scalar(scalar) => scalar.text.len(),
-        Value::List(items) => items.iter().map(|item| expanded(item)).sum(),
-        Value::Map(entries) => entries.iter().map(|entry| entry.key.len() + expanded(&entry.value)).sum(),
+        Value::List(items) => items.iter().map(|item| expanded_size(item)).sum(),
+        Value::Map(entries) => {
+            entries.iter().map(|entry| entry.key.len() + expanded_size(&entry.value)).sum()
+        }
     }
 }

@@ -1,5 +1,4 @@
-//! What containers may do and use: capabilities, kernel settings, limits of processes, logging, and the older keys for
-//! memory and processors.
+//! Container privileges and limits: capabilities, sysctls, ulimits, logging, and the legacy memory and CPU keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,10 +7,10 @@ use serde_json::json;
 
 use super::problem::Problems;
 use super::service::{Context, unsupported};
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{engine, environment, values};
 
-/// The capabilities that Linux has.
+/// Linux capabilities.
 const CAPABILITIES: [&str; 42] = [
     "ALL",
     "AUDIT_CONTROL",
@@ -57,7 +56,7 @@ const CAPABILITIES: [&str; 42] = [
     "WAKE_ALARM",
 ];
 
-/// Those with which a container gets out of its walls.
+/// Capabilities that allow a container escape.
 const DANGEROUS: [&str; 9] = [
     "ALL",
     "BPF",
@@ -70,7 +69,7 @@ const DANGEROUS: [&str; 9] = [
     "SYS_RAWIO",
 ];
 
-/// The limits that Linux has, as engines name them.
+/// Linux resource limits, as Docker names them.
 const ULIMITS: [&str; 16] = [
     "as",
     "core",
@@ -91,17 +90,17 @@ const ULIMITS: [&str; 16] = [
 ];
 
 /// `cap_add:` and `cap_drop:`.
-pub(super) fn capabilities(at: &At, is_given: bool, problems: &mut Problems<'_>) -> BTreeSet<String> {
+pub(super) fn capabilities(at: &Cursor, is_added: bool, problems: &mut Problems<'_>) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for item in at.items(problems) {
         let Some(text) = item.text(problems) else { continue };
         let upper = text.to_ascii_uppercase();
         let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
         if !CAPABILITIES.contains(&name) {
-            problems.error(&item, format!("{} is not a Linux capability", shown(&text)));
+            problems.error(&item, format!("{} is not a Linux capability", quoted(&text)));
             continue;
         }
-        if is_given && DANGEROUS.contains(&name) && name != "MKNOD" {
+        if is_added && DANGEROUS.contains(&name) && name != "MKNOD" {
             problems.warn_serious(&item, format!("with {name} the container can take over its host"));
         }
         names.insert(name.to_owned());
@@ -111,7 +110,7 @@ pub(super) fn capabilities(at: &At, is_given: bool, problems: &mut Problems<'_>)
 
 /// `security_opt:`
 pub(super) fn options(
-    at: &At,
+    at: &Cursor,
     context: &Context<'_>,
     container: &mut ContainerSpec,
     problems: &mut Problems<'_>,
@@ -134,43 +133,43 @@ pub(super) fn options(
                 let Some(profile) = environment::text_file(path, &item, context, problems) else { continue };
                 match serde_json::from_str::<serde_json::Value>(&profile) {
                     Ok(profile) => engine::add(engine, "SecurityOpt", json!([format!("seccomp={profile}")])),
-                    Err(error) => problems.error(&item, format!("{} is invalid JSON: {error}", shown(path))),
+                    Err(error) => problems.error(&item, format!("{} is invalid JSON: {error}", quoted(path))),
                 }
             }
             _ => {
                 let known = "no-new-privileges, seccomp, apparmor, label or systempaths";
-                problems.error(&item, format!("invalid security option {}; use {known}", shown(&text)));
+                problems.error(&item, format!("invalid security option {}; use {known}", quoted(&text)));
             }
         }
     }
 }
 
-/// `sysctls:`. Only what belongs to a container's own namespaces; the engine would refuse the rest at the start.
-pub(super) fn sysctls(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
-    const OWN: [&str; 4] = ["net.", "fs.mqueue.", "kernel.shm", "kernel.msg"];
+/// `sysctls:`. Only namespaced settings are accepted; the engine would reject the others at start.
+pub(super) fn sysctls(at: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, String> {
+    const NAMESPACED: [&str; 4] = ["net.", "fs.mqueue.", "kernel.shm", "kernel.msg"];
     let mut settings = BTreeMap::new();
     for (name, value, item) in environment::pairs(at, problems) {
-        let is_own = OWN.iter().any(|prefix| name.starts_with(prefix))
+        let is_namespaced = NAMESPACED.iter().any(|prefix| name.starts_with(prefix))
             || matches!(name.as_str(), "kernel.sem" | "kernel.domainname");
         match value {
-            _ if !is_own => {
-                problems.error(&item, format!("{} is a host-wide setting; set it on the host", shown(&name)))
+            _ if !is_namespaced => {
+                problems.error(&item, format!("{} is a host-wide setting; set it on the host", quoted(&name)))
             }
             Some(value) => {
                 settings.insert(name, value);
             }
-            None => problems.error(&item, format!("{} has no value", shown(&name))),
+            None => problems.error(&item, format!("{} has no value", quoted(&name))),
         }
     }
     settings
 }
 
-/// `ulimits:`: a number, or a soft and a hard one.
-pub(super) fn ulimits(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, Ulimit> {
+/// `ulimits:`: a single value, or soft and hard limits.
+pub(super) fn ulimits(at: &Cursor, problems: &mut Problems<'_>) -> BTreeMap<String, Ulimit> {
     let mut limits = BTreeMap::new();
     for (name, value) in at.entries(problems) {
         if !ULIMITS.contains(&name.as_str()) {
-            problems.error(&value, format!("{} is not a ulimit name such as nofile", shown(&name)));
+            problems.error(&value, format!("{} is not a ulimit name such as nofile", quoted(&name)));
             continue;
         }
         let (soft, hard) = if value.is_map() {
@@ -200,19 +199,19 @@ pub(super) fn ulimits(at: &At, problems: &mut Problems<'_>) -> BTreeMap<String, 
     limits
 }
 
-fn limit(at: &At, problems: &mut Problems<'_>) -> Option<i64> {
+fn limit(at: &Cursor, problems: &mut Problems<'_>) -> Option<i64> {
     let text = at.numeric_text(problems)?;
     match text.trim().parse::<i64>() {
         Ok(number) if number >= -1 => Some(number),
         Ok(_) | Err(_) => {
-            problems.error(at, format!("{} is not a valid limit: a number, or -1 for none", shown(&text)));
+            problems.error(at, format!("{} is not a valid limit: a number, or -1 for none", quoted(&text)));
             None
         }
     }
 }
 
 /// `logging:`. Rotation alone adjusts the host's default driver; anything else goes to the engine as written.
-pub(super) fn logging(at: &At, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
+pub(super) fn logging(at: &Cursor, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
     at.check_keys(&["driver", "options"], problems);
     let driver = at.get("driver").filter(|at| !at.is_off()).and_then(|at| at.text(problems));
     let driver = driver.as_deref().unwrap_or("json-file");
@@ -237,10 +236,10 @@ pub(super) fn logging(at: &At, container: &mut ContainerSpec, problems: &mut Pro
     }
 }
 
-/// Keys of a service that limit resources. Whether the key was one.
+/// Reads a resource limit key of a service. Returns whether it was handled.
 pub(super) fn resource(
     key: &str,
-    value: &At,
+    value: &Cursor,
     container: &mut ContainerSpec,
     problems: &mut Problems<'_>,
 ) -> bool {
@@ -252,15 +251,15 @@ pub(super) fn resource(
         "memswap_limit" if value.node.text() == Some("-1") => engine::add(engine, "MemorySwap", json!(-1)),
         "memswap_limit" => resources.memory_swap_bytes = memory(value, problems),
         "pids_limit" if value.node.text() == Some("-1") => engine::add(engine, "PidsLimit", json!(-1)),
-        "pids_limit" => resources.pids = value.small(u32::MAX, problems).filter(|pids| *pids > 0),
+        "pids_limit" => resources.pids = value.number_u32(u32::MAX, problems).filter(|pids| *pids > 0),
         "shm_size" => resources.shm_bytes = value.bytes(problems).filter(|bytes| *bytes > 0),
         _ => return false,
     }
     true
 }
 
-/// A limit of memory: 0 is none, and engines take no less than 6 MiB.
-pub(super) fn memory(value: &At, problems: &mut Problems<'_>) -> Option<u64> {
+/// Parses a memory limit. 0 means unlimited, and Docker's minimum is 6 MiB.
+pub(super) fn memory(value: &Cursor, problems: &mut Problems<'_>) -> Option<u64> {
     match value.bytes(problems)? {
         0 => None,
         bytes if bytes < 6 << 20 => {
@@ -272,7 +271,7 @@ pub(super) fn memory(value: &At, problems: &mut Problems<'_>) -> Option<u64> {
 }
 
 /// `deploy.resources.limits`
-pub(super) fn deploy_limits(at: &At, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
+pub(super) fn deploy_limits(at: &Cursor, container: &mut ContainerSpec, problems: &mut Problems<'_>) {
     at.check_keys(&["cpus", "memory", "pids"], problems);
     for (key, same_as) in [("cpus", "cpus"), ("memory", "mem_limit"), ("pids", "pids_limit")] {
         if let Some(value) = at.get(key).filter(|value| !value.is_null()) {

@@ -1,43 +1,43 @@
-//! A service, key by key. What a key means is in the module of its part; here is which keys there are, and what follows
-//! from several of them at once.
+//! Parses a service. Dispatches each key to the module for its section and derives the settings that depend on several
+//! keys.
 
 use std::cell::Cell;
 
 use model::service::{
-    ContainerSpec, Dependency, FORMAT, Health, Order, Placement, Port, Restart, Scale, ServiceSpec, Shared,
-    Update,
+    ContainerSpec, Dependency, FORMAT, Health, Order, Placement, Port, Restart, Scale, ServiceSpec,
+    SharedResources, Update,
 };
 
 use super::environment::{self, EnvFiles};
-use super::keys::Said;
+use super::keys::KeyPolicy;
 use super::mounts::{self, Mounts};
 use super::problem::Problems;
-use super::walk::{At, shown};
+use super::walk::{Cursor, quoted};
 use super::{Lookup, check, engine, health, keys, muster, networks, ports, process, security};
 
-/// What is known while a project is read.
+/// State shared while parsing a project.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'c> {
     pub(super) env: &'c dyn Lookup,
     pub(super) env_files: &'c EnvFiles<'c>,
     pub(super) allow_host_paths: bool,
-    /// How much text of files and variables has become environment so far.
-    pub(super) spent: &'c Cell<usize>,
+    /// Bytes of environment produced so far, from files and variables.
+    pub(super) env_bytes: &'c Cell<usize>,
 }
 
 impl Context<'_> {
-    /// A variable as the file that contains `at` sees it.
-    pub(super) fn variable(&self, name: &str, at: &At, problems: &Problems<'_>) -> Option<String> {
+    /// Looks up a variable in the scope of the file that contains `at`.
+    pub(super) fn variable(&self, name: &str, at: &Cursor, problems: &Problems<'_>) -> Option<String> {
         super::Fallback(self.env, &*problems.origin(at.place).variables).get(name)
     }
 }
 
-/// Something of the project that a service needs.
+/// A service's reference to another resource of the project.
 #[derive(Debug, Clone)]
 pub(super) struct Use {
     pub(super) kind: UseKind,
     pub(super) name: String,
-    pub(super) at: At,
+    pub(super) at: Cursor,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,10 +49,10 @@ pub(super) enum UseKind {
     Service { is_required: bool },
 }
 
-/// A service as it is gathered.
+/// A partially parsed service.
 pub(super) struct Draft {
     pub(super) container: ContainerSpec,
-    pub(super) replicas: Option<(u32, At)>,
+    pub(super) replicas: Option<(u32, Cursor)>,
     pub(super) is_singleton: bool,
     pub(super) is_global: bool,
     pub(super) one_shot: bool,
@@ -60,31 +60,31 @@ pub(super) struct Draft {
     pub(super) order: Option<Order>,
     pub(super) deadline_ms: Option<u64>,
     pub(super) restart: Option<Restart>,
-    pub(super) agent_health: Option<(Health, At)>,
+    pub(super) agent_health: Option<(Health, Cursor)>,
     pub(super) depends_on: Vec<Dependency>,
     pub(super) restart_with: Vec<String>,
     pub(super) uses: Vec<Use>,
 }
 
-/// A service that was read, with what is checked across services.
-pub(super) struct Read {
+/// A parsed service, with the data needed for project-wide validation.
+pub(super) struct ParsedService {
     pub(super) name: String,
-    pub(super) at: At,
+    pub(super) at: Cursor,
     pub(super) spec: ServiceSpec,
     pub(super) allow_host_paths: bool,
     pub(super) explicit_order: bool,
     pub(super) restart_with: Vec<String>,
     pub(super) uses: Vec<Use>,
-    pub(super) ports: Vec<(Port, At)>,
+    pub(super) ports: Vec<(Port, Cursor)>,
 }
 
 /// Reads one service. One with errors is still returned, so that its dependants report none of their own.
 pub(super) fn service(
     name: &str,
-    at: &At,
+    at: &Cursor,
     context: &Context<'_>,
     problems: &mut Problems<'_>,
-) -> Option<Read> {
+) -> Option<ParsedService> {
     let extension = at.get("x-muster");
     let allow_host_paths =
         context.allow_host_paths || muster::allows_host_paths(extension.as_ref(), problems);
@@ -110,12 +110,12 @@ pub(super) fn service(
     let mut mounts = Mounts::default();
     let mut published = Vec::new();
     let entries = at.entries(problems);
-    // `deploy:` goes before the older keys, so that it comes after them.
-    let (older, deploy): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, _)| key != "deploy");
-    for (key, value) in older.into_iter().chain(deploy) {
+    // Read `deploy:` last, so that it overrides the legacy keys.
+    let (legacy, deploy): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, _)| key != "deploy");
+    for (key, value) in legacy.into_iter().chain(deploy) {
         match key.as_str() {
             _ if value.is_null() => {}
-            // What an unset variable leaves behind.
+            // An empty value, as left by an unset variable.
             _ if value.node.text() == Some("") && !matches!(key.as_str(), "command" | "entrypoint") => {}
             "security_opt" => security::options(&value, &context, &mut draft.container, problems),
             "use_api_socket" => mounts::api_socket(&value, &mut mounts, problems),
@@ -129,7 +129,7 @@ pub(super) fn service(
             "image" | "build" | "profiles" | "environment" | "env_file" | "networks" => {}
             "container_name" | "labels" | "label_file" | "volumes_from" => {}
             _ if process::read(&key, &value, &mut draft, problems) => {}
-            _ if surroundings(&key, &value, &mut draft, problems) => {}
+            _ if read_runtime_option(&key, &value, &mut draft, problems) => {}
             _ if engine::read(&key, &value, &mut draft.container.engine, problems) => {}
             _ => unsupported(
                 &value,
@@ -145,17 +145,17 @@ pub(super) fn service(
     networks::attach(name, at, &mut draft, problems);
     mounts.finish(&mut draft, problems);
     check::container_name(at, &draft, problems);
-    Some(Read { allow_host_paths, ..finished(name, at, draft, published, problems) })
+    Some(ParsedService { allow_host_paths, ..finish(name, at, draft, published, problems) })
 }
 
-/// Keys about what is around the process. Whether the key was one.
-fn surroundings(key: &str, value: &At, draft: &mut Draft, problems: &mut Problems<'_>) -> bool {
+/// Reads a key about the container's hostname, security, logging or resources. Returns whether it was handled.
+fn read_runtime_option(key: &str, value: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) -> bool {
     let container = &mut draft.container;
     match key {
         "hostname" => {
             container.hostname = value.text(problems);
             if let Some(name) = container.hostname.as_deref().filter(|name| name.len() > 64) {
-                problems.error(value, format!("hostname {} is too long; use at most 64 bytes", shown(name)));
+                problems.error(value, format!("hostname {} is too long; use at most 64 bytes", quoted(name)));
             }
         }
         "extra_hosts" => container.extra_hosts = networks::extra_hosts(value, problems),
@@ -175,14 +175,14 @@ fn surroundings(key: &str, value: &At, draft: &mut Draft, problems: &mut Problem
     true
 }
 
-/// What follows from several keys at once.
-fn finished(
+/// Derives and validates the settings that depend on several keys.
+fn finish(
     name: &str,
-    at: &At,
+    at: &Cursor,
     mut draft: Draft,
-    mut ports: Vec<(Port, At)>,
+    mut ports: Vec<(Port, Cursor)>,
     problems: &mut Problems<'_>,
-) -> Read {
+) -> ParsedService {
     check::limits(at, &draft, problems);
     if let (Some(mode), Some((_, at))) = (draft.container.engine.network_mode(), ports.first()) {
         match mode.split_once(':') {
@@ -229,8 +229,8 @@ fn finished(
         ports: published,
         domains: Vec::new(),
         depends_on: draft.depends_on,
-        // Known when all of the project is.
-        shared: Shared::default(),
+        // Filled in once the whole project is parsed.
+        shared: SharedResources::default(),
         one_shot: draft.one_shot,
         host_access: false,
         image_pins: std::collections::BTreeMap::new(),
@@ -242,7 +242,7 @@ fn finished(
     let is_server = !(spec.ports.is_empty() && spec.domains.is_empty());
     let default = if is_server { Restart::Always } else { Restart::UnlessCompleted };
     spec.container.restart = draft.restart.unwrap_or(default);
-    Read {
+    ParsedService {
         name: name.to_owned(),
         at: at.clone(),
         spec,
@@ -254,39 +254,40 @@ fn finished(
     }
 }
 
-/// A key that nothing reads: refused, harmless, an extension, or not known at all.
+/// Handles a key that no module reads: rejects it, warns, or ignores it. Unknown keys other than `x-` extensions are
+/// errors.
 pub(super) fn unsupported(
-    at: &At,
+    at: &Cursor,
     key: &str,
-    table: &'static [(&'static str, Said)],
+    table: &'static [(&'static str, KeyPolicy)],
     known: &[&str],
     problems: &mut Problems<'_>,
 ) {
-    match keys::of(table, key) {
-        Some(Said::Fine) => {}
-        Some(Said::Harmless(_) | Said::Refused(_)) if at.is_off() => {}
-        Some(Said::Harmless(text)) => problems.warn(at, text),
-        Some(Said::Refused(text)) => problems.error(at, text),
+    match keys::lookup(table, key) {
+        Some(KeyPolicy::Ignore) => {}
+        Some(KeyPolicy::Warn(_) | KeyPolicy::Reject(_)) if at.is_off() => {}
+        Some(KeyPolicy::Warn(text)) => problems.warn(at, text),
+        Some(KeyPolicy::Reject(text)) => problems.error(at, text),
         None if key.starts_with("x-") && key != "x-muster" => {}
         None if problems.is_full() => problems.error(at, "unknown key"),
         None => {
             let others = table.iter().map(|(name, _)| *name);
-            let advice = match keys::similar(key, known.iter().copied().chain(others)) {
+            let hint = match keys::similar(key, known.iter().copied().chain(others)) {
                 Some(name) => format!("; did you mean {name}?"),
                 None => String::new(),
             };
-            problems.error(at, format!("unknown key {}{advice}", shown(key)));
+            problems.error(at, format!("unknown key {}{hint}", quoted(key)));
         }
     }
 }
 
 /// Checks the name of a service, network, volume, secret or config.
-pub(super) fn check_name(name: &str, at: &At, problems: &mut Problems<'_>) {
+pub(super) fn check_name(name: &str, at: &Cursor, problems: &mut Problems<'_>) {
     if !model::service::is_resource_name(name) {
         let rule = format!(
             "up to {} letters, digits, dots, underscores and hyphens",
             model::service::MAX_RESOURCE_NAME
         );
-        problems.error(at, format!("invalid name {}; use {rule}", shown(name)));
+        problems.error(at, format!("invalid name {}; use {rule}", quoted(name)));
     }
 }

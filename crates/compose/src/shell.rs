@@ -1,7 +1,7 @@
 //! Splits a command string into words as Compose does. No shell is involved: the command ends at the first unquoted
 //! shell operator.
 
-/// The words of a command, and the operator at which it was cut off, if any.
+/// Returns the words of a command, and the operator that truncated it, if any.
 pub(super) fn words(text: &str) -> Result<(Vec<String>, Option<char>), String> {
     let (mut words, mut word) = (Vec::new(), None::<String>);
     // The characters that close the open quote and the open `$(…)` or backtick group.
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_cut_at_blanks_outside_of_quotes() {
+    fn splits_on_unquoted_whitespace() {
         for (text, result) in [
             ("", vec![]),
             ("  ", vec![]),

@@ -1,5 +1,4 @@
-//! What Compose files become, and what is said of those that become nothing. Each folder's file holds one part; here is
-//! what they share.
+//! Shared helpers for the Compose parser tests in `tests/`.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +18,15 @@ mod refusals;
 mod releases;
 mod whole;
 
-/// What a project is read from, in few words.
+/// The variables, env files and profiles to parse a project with.
 #[derive(Default)]
-struct Given {
+struct Fixture {
     env: BTreeMap<String, String>,
     env_files: BTreeMap<String, String>,
     profiles: Vec<String>,
 }
 
-impl Given {
+impl Fixture {
     fn env(pairs: &[(&str, &str)]) -> Self {
         Self { env: map(pairs), ..Self::default() }
     }
@@ -62,12 +61,12 @@ fn lines(problems: &[Problem]) -> String {
     problems.iter().map(|problem| format!("{problem}\n")).collect()
 }
 
-/// A project without problems; warnings are not looked at.
+/// Parses a project, panicking on errors. Warnings are ignored.
 fn project(texts: &[&str]) -> Project {
-    Given::default().parse(texts).unwrap_or_else(|problems| panic!("{}", lines(&problems)))
+    Fixture::default().parse(texts).unwrap_or_else(|problems| panic!("{}", lines(&problems)))
 }
 
-/// The container of the only service, from the lines below it.
+/// Parses the body of a single service and returns its container.
 fn container(lines: &str) -> ContainerSpec {
     service(lines).spec.container
 }
@@ -81,7 +80,7 @@ fn one(project: Project) -> Service {
     project.services.into_iter().next().unwrap()
 }
 
-/// A file with one service of these lines, and something of each kind that a service can name.
+/// Wraps a service body in a file that declares one volume, network, secret and config.
 fn web(lines: &str) -> String {
     let body: String = lines.lines().map(|line| format!("    {line}\n")).collect();
     format!(
@@ -89,17 +88,17 @@ fn web(lines: &str) -> String {
     )
 }
 
-/// What is said of a file that is refused, a line for each problem.
+/// Returns the diagnostics of an invalid project, one per line.
 fn refused(texts: &[&str]) -> String {
-    match Given::default().parse(texts) {
+    match Fixture::default().parse(texts) {
         Ok(project) => panic!("accepted: {project:?}"),
         Err(problems) => lines(&problems),
     }
 }
 
-/// What is said of a service's lines: the errors alone, without file and path.
+/// Returns the error messages for a service body, without file and path.
 fn errors(lines: &str) -> Vec<String> {
-    match Given::default().parse(&[&web(lines)]) {
+    match Fixture::default().parse(&[&web(lines)]) {
         Ok(_) => Vec::new(),
         Err(problems) => {
             let errors = problems.into_iter().filter(|problem| problem.severity == Severity::Error);
@@ -108,7 +107,7 @@ fn errors(lines: &str) -> Vec<String> {
     }
 }
 
-/// The warnings of a service's lines.
+/// Returns the warning messages for a service body.
 fn warnings(lines: &str) -> Vec<String> {
     project(&[&web(lines)]).warnings.into_iter().map(|problem| problem.text).collect()
 }

@@ -1,8 +1,8 @@
-//! Small texts that mean something: truth values, durations, sizes, processors, paths.
+//! Parsers for scalar values: booleans, durations, sizes, CPU counts and paths.
 
-use super::walk::shown;
+use super::walk::quoted;
 
-/// A truth value, in the spellings of YAML 1.1 that Compose files have.
+/// Parses a boolean in the YAML 1.1 spellings that Compose accepts.
 pub(super) fn boolean(text: &str) -> Option<bool> {
     match text.trim().to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "y" => Some(true),
@@ -11,31 +11,31 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// `1h5m30s20ms`, in milliseconds rounded up; a number alone means seconds, as in `0`.
+/// Parses a duration such as `1h5m30s20ms` into milliseconds, rounding up. Only `0` may omit the unit.
 pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
-    let bad = || format!("{} is not a valid duration; write 30s, 1m30s or 500ms", shown(text));
+    let invalid = || format!("{} is not a valid duration; write 30s, 1m30s or 500ms", quoted(text));
     let trimmed = text.trim();
     if !trimmed.is_empty() && trimmed.bytes().all(|byte| byte.is_ascii_digit()) {
         return match trimmed.parse::<u64>() {
             Ok(0) => Ok(0),
-            Ok(_) => Err(format!("{} has no unit; write {trimmed}s", shown(text))),
-            Err(_) => Err(bad()),
+            Ok(_) => Err(format!("{} has no unit; write {trimmed}s", quoted(text))),
+            Err(_) => Err(invalid()),
         };
     }
-    let millis = model::duration::parse(trimmed).ok_or_else(bad)?.as_nanos().div_ceil(1_000_000);
+    let millis = model::duration::parse(trimmed).ok_or_else(invalid)?.as_nanos().div_ceil(1_000_000);
     u64::try_from(millis)
         .ok()
         .filter(|it| *it <= MAX_DURATION_MS)
-        .ok_or_else(|| format!("{} is longer than a year", shown(text)))
+        .ok_or_else(|| format!("{} is longer than a year", quoted(text)))
 }
 
 /// A year.
 const MAX_DURATION_MS: u64 = 366 * 24 * 3600 * 1000;
 
-/// `512m`, `1.5gb`, `64KiB`: units are of 1024, as in engines; a number alone means bytes.
+/// Parses a size such as `512m`, `1.5gb` or `64KiB`. Units are powers of 1024, as in Docker; a bare number is bytes.
 pub fn bytes(text: &str) -> Result<u64, String> {
-    let bad = || format!("{} is not a valid size; write 512m, 1.5g or a number of bytes", shown(text));
-    let (number, unit) = decimal(text.trim()).ok_or_else(bad)?;
+    let invalid = || format!("{} is not a valid size; write 512m, 1.5g or a number of bytes", quoted(text));
+    let (number, unit) = decimal(text.trim()).ok_or_else(invalid)?;
     let unit: u128 = match unit.trim().to_ascii_lowercase().as_str() {
         "" | "b" => 1,
         "k" | "kb" | "kib" => 1 << 10,
@@ -43,25 +43,25 @@ pub fn bytes(text: &str) -> Result<u64, String> {
         "g" | "gb" | "gib" => 1 << 30,
         "t" | "tb" | "tib" => 1 << 40,
         "p" | "pb" | "pib" => 1 << 50,
-        _ => return Err(bad()),
+        _ => return Err(invalid()),
     };
-    let bytes = number.times(unit).and_then(|bytes| u64::try_from(bytes).ok()).ok_or_else(bad)?;
-    if bytes > i64::MAX as u64 { Err(bad()) } else { Ok(bytes) }
+    let bytes = number.times(unit).and_then(|bytes| u64::try_from(bytes).ok()).ok_or_else(invalid)?;
+    if bytes > i64::MAX as u64 { Err(invalid()) } else { Ok(bytes) }
 }
 
-/// `0.5` or `2`, in thousandths; what is less than one of them rounds up.
+/// Parses a CPU count such as `0.5` or `2` into millicores, rounding up.
 pub(super) fn cpu_millis(text: &str) -> Result<u64, String> {
-    let bad = || format!("{} is not a valid CPU count; write 0.5 or 2", shown(text));
-    let (number, rest) = decimal(text.trim()).ok_or_else(bad)?;
-    let billionths = number.times(1_000_000_000).ok_or_else(bad)?;
+    let invalid = || format!("{} is not a valid CPU count; write 0.5 or 2", quoted(text));
+    let (number, rest) = decimal(text.trim()).ok_or_else(invalid)?;
+    let billionths = number.times(1_000_000_000).ok_or_else(invalid)?;
     let millis = billionths.div_ceil(1_000_000);
     match u64::try_from(millis) {
         Ok(millis) if rest.is_empty() && millis <= 1_024_000 => Ok(millis),
-        Ok(_) | Err(_) => Err(bad()),
+        Ok(_) | Err(_) => Err(invalid()),
     }
 }
 
-/// A number that is not negative: digits, and digits after a point.
+/// A non-negative decimal number.
 struct Decimal {
     whole: u64,
     /// Billionths.
@@ -86,28 +86,28 @@ fn decimal(text: &str) -> Option<(Decimal, &str)> {
     if whole.is_empty() && fraction.is_empty() {
         return None;
     }
-    let nine: String = fraction.chars().chain(std::iter::repeat('0')).take(9).collect();
+    let fraction_digits: String = fraction.chars().chain(std::iter::repeat('0')).take(9).collect();
     let whole = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    Some((Decimal { whole, fraction: nine.parse().ok()? }, rest))
+    Some((Decimal { whole, fraction: fraction_digits.parse().ok()? }, rest))
 }
 
-/// A path in a container or on a host: absolute, and without parts that lead elsewhere than it looks.
+/// Validates and normalizes an absolute path in a container or on a host.
 pub(super) fn absolute_path(text: &str) -> Result<String, String> {
     if !text.starts_with('/') {
-        return Err(format!("{} is not an absolute path", shown(text)));
+        return Err(format!("{} is not an absolute path", quoted(text)));
     }
     if text.len() > 4096 || text.chars().any(char::is_control) {
-        return Err(format!("{} has control characters or more than 4096 bytes", shown(text)));
+        return Err(format!("{} has control characters or more than 4096 bytes", quoted(text)));
     }
     Ok(super::origin::clean(text))
 }
 
-/// Permission bits as YAML and people write them: `0440`, `0o440`, `"0440"`, `440` in octal.
+/// Parses octal permission bits: `0440`, `0o440`, `"0440"` or `440`.
 pub(super) fn mode(text: &str) -> Result<u32, String> {
     let digits = text.trim().trim_start_matches("0o");
     match u32::from_str_radix(digits, 8) {
         Ok(mode) if mode <= 0o7777 && !digits.starts_with('+') => Ok(mode),
-        Ok(_) | Err(_) => Err(format!("{} is not a valid mode; write 0440", shown(text))),
+        Ok(_) | Err(_) => Err(format!("{} is not a valid mode; write 0440", quoted(text))),
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_count_in_1024() {
+    fn size_units_are_binary() {
         for (text, size) in [
             ("512m", 512 << 20),
             ("1.5gb", 3 << 29),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn processors_count_in_thousandths() {
+    fn cpu_counts_are_in_millicores() {
         for (text, millis) in [("0.5", 500), ("2", 2000), (".25", 250), ("0.0001", 1), ("1.", 1000)] {
             assert_eq!(cpu_millis(text), Ok(millis), "{text}");
         }
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_absolute_and_lead_where_they_say() {
+    fn absolute_paths_are_normalized() {
         assert_eq!(absolute_path("/a//b/./c/"), Ok("/a/b/c".to_owned()));
         assert_eq!(absolute_path("/a/../../b"), Ok("/b".to_owned()));
         assert_eq!(absolute_path("/"), Ok("/".to_owned()));

@@ -1,33 +1,31 @@
-//! The way through the tree of Compose files: each value knows where it stands, so that whatever reads it can say where
-//! it is wrong.
+//! Traversal of the Compose tree. Each value carries its source position and key path for error messages.
 
 use std::sync::Arc;
 
-use model::document::tree::{Meaning, Node, Place, Value};
+use model::document::tree::{Node, Position, ResolvedScalar, Value};
 
 use super::problem::Problems;
 use super::values;
 
-/// The longest text in a message.
-const SHOWN: usize = 64;
+/// Maximum number of characters of a value quoted in a message.
+const MAX_QUOTED_CHARS: usize = 64;
 
-/// A value with its way from the top.
+/// A node with its source position and key path.
 #[derive(Debug, Clone)]
-pub(super) struct At {
+pub(super) struct Cursor {
     pub(super) node: Arc<Node>,
-    /// Of its key, or of itself in a list.
-    pub(super) place: Place,
+    /// Position of the key, or of the item itself in a list.
+    pub(super) place: Position,
     pub(super) path: String,
 }
 
-impl At {
+impl Cursor {
     pub(super) fn root(node: Arc<Node>) -> Self {
-        Self { place: node.place, node, path: String::new() }
+        Self { place: node.position, node, path: String::new() }
     }
 
-    /// Whether nothing is said.
     pub(super) fn is_null(&self) -> bool {
-        matches!(&self.node.value, Value::Scalar(scalar) if scalar.meaning() == Meaning::Null)
+        matches!(&self.node.value, Value::Scalar(scalar) if scalar.resolve() == ResolvedScalar::Null)
     }
 
     pub(super) fn is_map(&self) -> bool {
@@ -41,20 +39,20 @@ impl At {
     /// The value under a key.
     pub(super) fn get(&self, key: &str) -> Option<Self> {
         let entry = self.node.entries().iter().find(|entry| entry.key == key)?;
-        Some(self.below(key, Arc::clone(&entry.value), entry.place))
+        Some(self.child(key, Arc::clone(&entry.value), entry.position))
     }
 
-    /// A map's values with their keys; a problem when it is no map.
+    /// Returns a map's entries. Reports an error if the value is not a map.
     pub(super) fn entries(&self, problems: &mut Problems<'_>) -> Vec<(String, Self)> {
         if !self.is_map() && !self.is_null() {
             problems.error(self, format!("must be a map of keys and values, not {}", self.kind()));
         }
-        let below = |key: &str, node: &Arc<Node>, place| self.below(key, Arc::clone(node), place);
+        let child = |key: &str, node: &Arc<Node>, place| self.child(key, Arc::clone(node), place);
         let entries = self.node.entries().iter();
-        entries.map(|entry| (entry.key.clone(), below(&entry.key, &entry.value, entry.place))).collect()
+        entries.map(|entry| (entry.key.clone(), child(&entry.key, &entry.value, entry.position))).collect()
     }
 
-    /// A list's values; a problem when it is no list.
+    /// Returns a list's items. Reports an error if the value is not a list.
     pub(super) fn items(&self, problems: &mut Problems<'_>) -> Vec<Self> {
         if !self.is_list() && !self.is_null() {
             problems.error(self, format!("must be a list, not {}", self.kind()));
@@ -63,13 +61,13 @@ impl At {
         items
             .map(|(index, node)| Self {
                 node: Arc::clone(node),
-                place: node.place,
+                place: node.position,
                 path: format!("{}[{index}]", self.path),
             })
             .collect()
     }
 
-    /// A list's values, or the only one.
+    /// Returns a list's items, or a scalar as a single item.
     pub(super) fn one_or_many(&self, problems: &mut Problems<'_>) -> Vec<Self> {
         match &self.node.value {
             Value::Scalar(_) if !self.is_null() => vec![self.clone()],
@@ -97,7 +95,7 @@ impl At {
     /// A path on the deploying machine, rebased from the file that names it to the project directory.
     pub(super) fn file_path(&self, problems: &mut Problems<'_>) -> Option<String> {
         let path = self.text(problems)?;
-        Some(problems.origin(self.node.place).resolve(&path))
+        Some(problems.origin(self.node.position).resolve(&path))
     }
 
     /// The value under a key that must be present.
@@ -119,7 +117,7 @@ impl At {
     /// The value of an unquoted integer in any YAML notation, such as `0x10` or `1_000`.
     pub(super) fn yaml_integer(&self) -> Option<i128> {
         let Value::Scalar(scalar) = &self.node.value else { return None };
-        if let Meaning::Int(number) = scalar.meaning() { Some(number) } else { None }
+        if let ResolvedScalar::Int(number) = scalar.resolve() { Some(number) } else { None }
     }
 
     /// A scalar's text, with a YAML integer in decimal notation.
@@ -127,7 +125,7 @@ impl At {
         self.yaml_integer().map(|number| number.to_string()).or_else(|| self.text(problems))
     }
 
-    /// A list of texts.
+    /// Returns a list of strings.
     pub(super) fn texts(&self, problems: &mut Problems<'_>) -> Vec<String> {
         self.items(problems).iter().filter_map(|item| item.text(problems)).collect()
     }
@@ -136,19 +134,19 @@ impl At {
         let text = self.text(problems)?;
         let value = values::boolean(&text);
         if value.is_none() {
-            problems.error(self, format!("must be true or false, not {}", shown(&text)));
+            problems.error(self, format!("must be true or false, not {}", quoted(&text)));
         }
         value
     }
 
-    /// A whole number between two others, both included.
-    pub(super) fn number(&self, least: u64, most: u64, problems: &mut Problems<'_>) -> Option<u64> {
+    /// Parses an integer in `min..=max`.
+    pub(super) fn number(&self, min: u64, max: u64, problems: &mut Problems<'_>) -> Option<u64> {
         let text = self.numeric_text(problems)?;
         match text.trim().parse::<u64>() {
-            Ok(number) if (least..=most).contains(&number) => Some(number),
+            Ok(number) if (min..=max).contains(&number) => Some(number),
             Ok(_) | Err(_) => {
-                let range = format!("must be a whole number from {least} to {most}");
-                problems.error(self, format!("{range}, not {}", shown(&text)));
+                let range = format!("must be a whole number from {min} to {max}");
+                problems.error(self, format!("{range}, not {}", quoted(&text)));
                 None
             }
         }
@@ -158,8 +156,8 @@ impl At {
         self.number(1, 65535, problems).and_then(|number| u16::try_from(number).ok())
     }
 
-    pub(super) fn small(&self, most: u32, problems: &mut Problems<'_>) -> Option<u32> {
-        self.number(0, u64::from(most), problems).and_then(|number| u32::try_from(number).ok())
+    pub(super) fn number_u32(&self, max: u32, problems: &mut Problems<'_>) -> Option<u32> {
+        self.number(0, u64::from(max), problems).and_then(|number| u32::try_from(number).ok())
     }
 
     /// A duration such as `1m30s`, in milliseconds.
@@ -180,11 +178,11 @@ impl At {
         values::cpu_millis(&text).map_err(|reason| problems.error(self, reason)).ok()
     }
 
-    /// Whether it says nothing, no, 0 or an empty thing: what is not supported does no harm then.
+    /// Whether the value is null, false, 0 or empty. An unsupported key is harmless in that case.
     pub(super) fn is_off(&self) -> bool {
         match &self.node.value {
             Value::Scalar(scalar) => {
-                scalar.meaning() == Meaning::Null
+                scalar.resolve() == ResolvedScalar::Null
                     || matches!(scalar.text.as_str(), "" | "0")
                     || values::boolean(&scalar.text) == Some(false)
             }
@@ -202,15 +200,15 @@ impl At {
         }
     }
 
-    fn below(&self, key: &str, node: Arc<Node>, place: Place) -> Self {
-        let key: String = key.chars().take(SHOWN).collect();
+    fn child(&self, key: &str, node: Arc<Node>, place: Position) -> Self {
+        let key: String = key.chars().take(MAX_QUOTED_CHARS).collect();
         let path = if self.path.is_empty() { key } else { format!("{}.{key}", self.path) };
         Self { node, place, path }
     }
 }
 
-/// A text in a message: quoted, and not longer than one reads.
-pub(super) fn shown(text: &str) -> String {
-    let short: String = text.chars().take(SHOWN).collect();
+/// Quotes and truncates text for use in a message.
+pub(super) fn quoted(text: &str) -> String {
+    let short: String = text.chars().take(MAX_QUOTED_CHARS).collect();
     if short.len() < text.len() { format!("{short:?}…") } else { format!("{short:?}") }
 }

@@ -1,4 +1,4 @@
-//! What an operator does at the machine itself, beside a server that may be running.
+//! Local admin commands, which may run alongside a running server.
 
 pub(crate) mod migrate;
 
@@ -13,7 +13,7 @@ pub use migrate::{MigrateError, Migrated, Progress, migrate_database};
 use crate::config::Storage;
 use crate::setup::{ADMIN, SetupError, blocking, new_password};
 
-/// Why a login cannot be reset.
+/// An error resetting a login.
 #[derive(Debug, thiserror::Error)]
 pub enum ResetError {
     /// There is no database.
@@ -58,7 +58,7 @@ pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -
         store.set_password_login(true, entry).await?;
     }
     let (password, hash) = new_password().await?;
-    // In the same transaction the store ends the user's sessions. Whoever resets a login means it to work.
+    // The store ends the user's sessions in the same transaction. A reset also re-enables the user.
     let change = UserChange { password_hash: Some(hash), disabled: Some(false), ..UserChange::default() };
     let entry = AuditEntry::of_system(clock::now(), "user.reset-login", format!("user/{name}"));
     store.change_user(name, change, Expected::Any, entry.clone()).await?;
@@ -69,7 +69,7 @@ pub async fn reset_login(storage: &Storage, user: Option<&str>, version: &str) -
 
 /// Creates a key file unless it exists, and returns the key's ID.
 pub fn generate_key(path: &Path) -> Result<String, KeyError> {
-    Ok(MasterKey::load_or_make(path, None)?.id().to_owned())
+    Ok(MasterKey::load_or_create(path, None)?.id().to_owned())
 }
 
 /// A runtime for the asynchronous steps of a blocking command. Its worker keeps S3 connections alive between steps.

@@ -1,6 +1,5 @@
-//! The server, built once in one place: [`Config`] → [`App::build`] → [`App::serve`]. Agents are served by threads
-//! of their own, each with its socket and its single-threaded runtime; console, API and background tasks run on the
-//! runtime of the caller.
+//! Assembles the server: `Config` → `App::build` → `App::serve`. Agents are served by dedicated threads, each with its
+//! own socket and single-threaded runtime. The console, API and background tasks run on the caller's runtime.
 
 use std::convert::Infallible;
 use std::io;
@@ -15,7 +14,7 @@ use server_base::auth::{LoginThrottle, Passwords};
 use server_base::ca::CertificateSource;
 use server_base::cluster::Cluster;
 use server_base::events::Hub;
-use server_base::http::context::{About, Inner};
+use server_base::http::context::{Inner, ServerMetadata};
 use server_base::http::serve::serve;
 use server_base::secrets::Sealer;
 use store::{Store, StoreError};
@@ -27,16 +26,16 @@ use crate::cluster::{Dispatcher, advertised};
 use crate::config::{Config, TlsChoice};
 use crate::http::{Context, router};
 use crate::listen::Listeners;
-use crate::setup::{self, Ready};
+use crate::setup::{self, Prepared};
 
 pub use crate::setup::{FirstStart, SetupError as BuildError};
 
 /// How long hosts may take to disconnect at shutdown.
-const CLOSE_HOSTS: Duration = Duration::from_secs(2);
+const HOST_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long leaving the cluster may take.
-const LEAVE: Duration = Duration::from_secs(2);
-/// How long a stop waits for the latest points of the charts to be stored.
-const SAVE_CHARTS: Duration = Duration::from_secs(1);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long shutdown waits for the latest chart points to be stored.
+const SAVE_CHARTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server that is ready to serve.
 #[derive(Debug)]
@@ -55,16 +54,16 @@ pub struct App {
     restored_at: Option<String>,
 }
 
-/// Why a server stopped by itself.
+/// An error that stops the server.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// A socket or thread failed.
     #[error("cannot serve")]
     Io(#[from] io::Error),
-    /// TLS does not accept our settings.
+    /// rustls rejected the TLS configuration.
     #[error("cannot set up TLS")]
     Tls(#[from] rustls::Error),
-    /// The other servers have given up on this one. It can be built and served again.
+    /// The other servers evicted this one. It can be built and served again.
     #[error("this server was evicted from the cluster because its lease expired")]
     Evicted,
 }
@@ -74,14 +73,14 @@ pub enum ServeError {
 pub struct Addresses {
     /// The OpAMP endpoint's URL.
     pub opamp: String,
-    /// The URL of console and API, without a final slash.
+    /// The URL of the console and API, without a trailing slash.
     pub console: String,
 }
 
 impl App {
-    /// Opens the data directory, or makes what is missing in it.
+    /// Opens the data directory, creating anything that is missing.
     pub async fn build(config: Config) -> Result<Self, BuildError> {
-        let Ready { store, blobs, sealer, certificates, first_start, restored_at } =
+        let Prepared { store, blobs, sealer, certificates, first_start, restored_at } =
             setup::prepare(&config).await?;
         let cluster = Cluster::join(store.clone(), &sealer)?;
         let hub = Arc::new(Hub::new(store.server_epoch().0));
@@ -97,7 +96,7 @@ impl App {
             blobs: blobs.clone(),
             server_ca: std::fs::read_to_string(config.ca_file())
                 .ok()
-                .filter(|_| config.tls == TlsChoice::Own),
+                .filter(|_| config.tls == TlsChoice::BuiltInCa),
             public_tls: certificates.is_some() || config.public_url.as_ref().is_some_and(|url| url.secure),
         };
         let fleet =
@@ -137,27 +136,26 @@ impl App {
         .await
     }
 
-    /// The settings that it was built from.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// What is to be shown once.
+    /// Credentials generated at first start, to be shown once.
     pub fn first_start(&self) -> &FirstStart {
         &self.first_start
     }
 
-    /// SHA-256 of the authority's public key; `None` without TLS or with a certificate of one's own.
+    /// SHA-256 of the CA's public key; `None` without TLS or with a user-supplied certificate.
     pub fn ca_fingerprint(&self) -> Option<String> {
         self.certificates.as_ref().and_then(|source| source.authority_fingerprint())
     }
 
-    /// The certificate authority's certificate, for clients; `None` where there is none of ours.
+    /// Path of the built-in CA's certificate, if that CA is in use.
     pub fn ca_file(&self) -> Option<std::path::PathBuf> {
-        (self.config.tls == TlsChoice::Own).then(|| self.config.ca_file())
+        (self.config.tls == TlsChoice::BuiltInCa).then(|| self.config.ca_file())
     }
 
-    /// The URLs that work on this machine with these sockets.
+    /// The URLs for reaching these listeners from this machine.
     pub fn local_addresses(&self, listeners: &Listeners) -> io::Result<Addresses> {
         let scheme = if self.certificates.is_some() { "https" } else { "http" };
         Ok(Addresses {
@@ -166,7 +164,7 @@ impl App {
         })
     }
 
-    /// The URLs that people and agents are told: those of `--public-url` where it is given.
+    /// The URLs advertised to users and agents, based on `--public-url` if it is set.
     pub fn public_addresses(&self, listeners: &Listeners) -> io::Result<Addresses> {
         let Some(url) = &self.config.public_url else { return self.local_addresses(listeners) };
         let scheme = if self.certificates.is_some() || url.secure { "https" } else { "http" };
@@ -175,11 +173,11 @@ impl App {
         Ok(Addresses { opamp: format!("{scheme}://{host}:{port}{OPAMP_PATH}"), console: url.text.clone() })
     }
 
-    /// Serves until `shutdown` resolves, then stops in good order: agents are told to come back later (1001), open
-    /// requests end, what is not written yet is written. `listening` is called once both listeners accept.
+    /// Serves until `shutdown` resolves, then shuts down gracefully: agents are closed with code 1001, open requests
+    /// finish and pending writes are flushed. `listening` is called once both listeners accept connections.
     ///
     /// # Errors
-    /// When it cannot begin, or is evicted. Other later failures are logged and survived.
+    /// Fails if startup fails or the server is evicted. Other runtime errors are logged.
     pub async fn serve(
         self,
         listeners: Listeners,
@@ -187,7 +185,7 @@ impl App {
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), ServeError> {
         let (stop, stopping) = watch::channel(false);
-        let base = self.context(self.about(&listeners)?, stopping.clone());
+        let base = self.context(self.metadata(&listeners)?, stopping.clone());
         let agents = self.fleet.start(&base, listeners.opamp)?;
         server_base::start(&base);
         base.spawn(server_base::retention::run(self.store.clone(), self.config.retention));
@@ -207,7 +205,7 @@ impl App {
             }
             None => {
                 context.hosting.clone_from(&self.hosting);
-                (lead(&context), None)
+                (start_leader(&context), None)
             }
         };
         let tls = self.certificates.as_ref().map(|source| source.server_config(&[b"h2", b"http/1.1"]));
@@ -232,16 +230,16 @@ impl App {
         agents.close_connections().await;
         let _ = console.await;
         if let Some(hosting) = &context.hosting {
-            let _ = tokio::time::timeout(CLOSE_HOSTS, hosting.disconnected()).await;
+            let _ = tokio::time::timeout(HOST_CLOSE_TIMEOUT, hosting.disconnected()).await;
         }
         agents.finish().await;
         if let Some(hosting) = context.hosting.as_ref().filter(|_| !evicted) {
             let save = async { tokio::join!(hosting.save_charts(), self.fleet.save_charts()) };
-            let _ = tokio::time::timeout(SAVE_CHARTS, save).await;
+            let _ = tokio::time::timeout(SAVE_CHARTS_TIMEOUT, save).await;
         }
         if let Some(peers) = peers {
             // If this fails, the lease expires instead.
-            let _ = tokio::time::timeout(LEAVE, self.store.leave()).await;
+            let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.store.leave()).await;
             peers.abort();
         }
         let _ = tokio::task::spawn_blocking(move || self.store.close()).await;
@@ -285,7 +283,7 @@ impl App {
             {
                 Ok(hosting) => {
                     context.hosting = Some(hosting);
-                    promote.send_replace(Some(lead(context)));
+                    promote.send_replace(Some(start_leader(context)));
                     tracing::info!(epoch, "this server is the leader");
                 }
                 Err(error) => {
@@ -300,24 +298,24 @@ impl App {
         std::future::pending().await
     }
 
-    fn about(&self, listeners: &Listeners) -> io::Result<About> {
+    fn metadata(&self, listeners: &Listeners) -> io::Result<ServerMetadata> {
         let Addresses { opamp, console } = self.public_addresses(listeners)?;
-        Ok(About {
+        Ok(ServerMetadata {
             version: self.config.version.clone(),
             restored_at: self.restored_at.clone(),
             ca_fingerprint: self.ca_fingerprint(),
-            authority_pem: self.ca_file().and_then(|path| std::fs::read_to_string(path).ok()),
+            ca_pem: self.ca_file().and_then(|path| std::fs::read_to_string(path).ok()),
             opamp_endpoint: opamp,
             public_url: console,
             secure: self.certificates.is_some(),
         })
     }
 
-    fn context(&self, about: About, stopping: watch::Receiver<bool>) -> server_base::Context {
+    fn context(&self, info: ServerMetadata, stopping: watch::Receiver<bool>) -> server_base::Context {
         server_base::Context::new(Inner {
             store: self.store.clone(),
             sealer: self.sealer.clone(),
-            less_access: watch::Sender::new(0),
+            access_changed: watch::Sender::new(0),
             hub: self.hub.clone(),
             passwords: Passwords::new(),
             throttle: LoginThrottle::default(),
@@ -327,22 +325,22 @@ impl App {
             certificates: self.certificates.clone(),
             started: Instant::now(),
             stopping,
-            about,
+            info,
         })
     }
 }
 
 /// Starts the leader's tasks and returns its routes.
-fn lead(context: &Context) -> Router {
+fn start_leader(context: &Context) -> Router {
     context.fleet.lead(&context.base);
     context.hosting.iter().for_each(|hosting| hosting.start(&context.base));
-    server_base::lead(&context.base);
+    server_base::start_leader_tasks(&context.base);
     let router = router(context.clone());
-    context.sources.lead(router.clone());
+    context.sources.start(router.clone());
     router
 }
 
-/// An address that a program on this machine can connect to.
+/// Replaces an unspecified address with loopback, so that local clients can connect.
 fn reachable(address: SocketAddr) -> SocketAddr {
     match address {
         SocketAddr::V4(v4) if v4.ip().is_unspecified() => ([127, 0, 0, 1], v4.port()).into(),

@@ -1,6 +1,6 @@
-//! Back-ups: one file with the database, the CA certificate and the file blobs, and a manifest with their checksums. A
-//! compressed tar, so that it can be looked into with other tools. The master key is not in it: who finds a back-up
-//! must not be able to open the secrets in it.
+//! Backups: one file with the database, the CA certificate, the file blobs and a manifest of their checksums. It is a
+//! compressed tar, so standard tools can inspect it. The master key is excluded, so that a leaked backup does not
+//! expose its secrets.
 
 mod make;
 mod restore;
@@ -8,30 +8,30 @@ mod restore;
 use serde::{Deserialize, Serialize};
 use server_base::blobs::files;
 
-pub use make::{Made, backup};
+pub use make::{BackupSummary, backup};
 pub use restore::{Restored, restore};
 pub use store::Counts;
 
-/// The first entry.
+/// The archive's first entry.
 const MANIFEST: &str = "manifest.json";
-/// Its longest size in bytes.
+/// Maximum manifest size, in bytes.
 const MAX_MANIFEST: u64 = 16 * 1024 * 1024;
-/// The files that a back-up has besides blobs: nothing else is ever written to a disk from an archive.
+/// The files of a backup other than blobs. Nothing else is ever extracted from an archive.
 const FILES: [&str; 2] = [crate::config::DATABASE, crate::config::CA_FILE];
-/// The shape of the archive.
+/// The archive format version.
 const FORMAT: u32 = 1;
 
-/// What an archive holds.
+/// Describes an archive's contents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Manifest {
     format: u32,
-    /// When it was made, in milliseconds since 1970.
+    /// Creation time, in Unix milliseconds.
     made_at: i64,
-    /// The version that made it.
+    /// The Muster version that created it.
     build: String,
-    /// The database's schema.
+    /// The database schema version.
     schema: u32,
-    /// The key that the secrets in it are sealed with.
+    /// The id of the key that its secrets are sealed with.
     key_id: Option<String>,
     files: Vec<Entry>,
 }
@@ -52,37 +52,31 @@ impl Entry {
     }
 }
 
-/// Why there is no back-up, or nothing was restored. Nothing is left behind of either.
+/// An error creating or restoring a backup. Neither leaves partial output behind.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// There is no database.
     #[error("--data-dir: no database at {}; pass the server's data directory", .0.display())]
     NoDatabase(std::path::PathBuf),
-    /// The file is there already.
+    /// The target file already exists.
     #[error("--to: {} already exists; a backup never overwrites a file", .0.display())]
     Exists(std::path::PathBuf),
     /// The directory is not empty.
     #[error("--data-dir: {} is not empty; restore into a new directory, then start the server on that one", .0.display())]
     NotEmpty(std::path::PathBuf),
-    /// The file is no whole back-up.
+    /// The file is not a complete, valid backup.
     #[error("{} is not a valid backup: {reason}", path.display())]
-    Damaged {
-        /// The file.
-        path: std::path::PathBuf,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// Another format than this build's.
+    Corrupt { path: std::path::PathBuf, reason: String },
+    /// The archive format is not supported by this build.
     #[error("{} has format {found}, this build reads format {FORMAT}: use muster {build} or newer", path.display())]
     Format {
-        /// The file.
         path: std::path::PathBuf,
         /// Its format.
         found: u32,
-        /// The version that made it.
+        /// The Muster version that created it.
         build: String,
     },
-    /// The key file is not the right one.
+    /// The key file is missing or does not match.
     #[error(transparent)]
     Key(#[from] server_base::secrets::KeyError),
     /// The flags do not lead to an installation.
@@ -97,16 +91,17 @@ pub enum ArchiveError {
     /// A file cannot be read or written.
     #[error("cannot {action} {}", path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// The file.
         path: std::path::PathBuf,
-        /// What the system says.
         source: std::io::Error,
     },
 }
 
-/// Makes errors that name a file.
-fn at<'p>(action: &'static str, path: &'p std::path::Path) -> impl Fn(std::io::Error) -> ArchiveError + 'p {
+/// Returns a function that wraps an I/O error with the action and path.
+fn file_error<'p>(
+    action: &'static str,
+    path: &'p std::path::Path,
+) -> impl Fn(std::io::Error) -> ArchiveError + 'p {
     move |source| ArchiveError::File { action, path: path.to_owned(), source }
 }

@@ -1,5 +1,5 @@
-//! Routes requests in a cluster. The leader answers the API, the registry and the hosts; a request about an agent's
-//! live session goes to the server that holds it; health checks, metrics and the console's files are local.
+//! Routes requests in a cluster. The leader serves the API, the registry and the hosts. A request about an agent's live
+//! session goes to the server that holds it. Health checks, metrics and console assets are served locally.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -20,22 +20,22 @@ use tower::ServiceExt;
 use crate::config::Config;
 
 /// How long a request waits for this server to take over as the leader.
-const TAKEOVER: Duration = Duration::from_secs(5);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 
-/// What decides where a request is answered.
+/// Routes each request to the server that handles it.
 #[derive(Debug, Clone)]
 pub(crate) struct Dispatcher {
     pub(crate) base: server_base::Context,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) fleet: fleet::Runtime,
-    /// The routes of a server that does not lead.
+    /// The routes of a follower.
     pub(crate) follower: Router,
-    /// All routes, once this server leads.
+    /// All routes, once this server is the leader.
     pub(crate) leader: watch::Receiver<Option<Router>>,
 }
 
-/// Which server answers a path.
+/// The server that handles a path.
 #[derive(Debug, PartialEq, Eq)]
 enum Target<'p> {
     Any,
@@ -71,17 +71,18 @@ impl Dispatcher {
                 return calls.oneshot(request).await.into_response();
             }
             match accept_forwarded(request) {
-                Some(request) => this.answer(request).await,
+                Some(request) => this.handle_locally(request).await,
                 None => StatusCode::BAD_REQUEST.into_response(),
             }
         })
     }
 
-    /// Answers a request on this server.
-    async fn answer(mut self, request: Request) -> Response {
+    /// Handles a request on this server.
+    async fn handle_locally(mut self, request: Request) -> Response {
         if target(request.uri().path()) == Target::Leader {
-            let leads = tokio::time::timeout(TAKEOVER, self.leader.wait_for(Option::is_some)).await;
-            if !leads.is_ok_and(|result| result.is_ok()) {
+            let promoted =
+                tokio::time::timeout(TAKEOVER_TIMEOUT, self.leader.wait_for(Option::is_some)).await;
+            if !promoted.is_ok_and(|result| result.is_ok()) {
                 return unavailable("the cluster is changing its leader");
             }
         }
@@ -91,7 +92,7 @@ impl Dispatcher {
         {
             return router.oneshot(request).await.into_response();
         }
-        // A task of its own: a client that disconnects must not part a commit from its notice.
+        // Run on a separate task, so that a client disconnect cannot separate a commit from its notification.
         let write = tokio::spawn(async move {
             let before = self.fleet.published();
             let response = router.oneshot(request).await.into_response();
@@ -112,10 +113,12 @@ async fn dispatch(State(dispatcher): State<Dispatcher>, request: Request) -> Res
     let server = match target(head.uri.path()) {
         Target::Any => None,
         Target::Leader => dispatcher.cluster.leader(),
-        Target::Holder(uid) => dispatcher.fleet.holder(uid).await.or_else(|| dispatcher.cluster.leader()),
+        Target::Holder(uid) => {
+            dispatcher.fleet.session_owner(uid).await.or_else(|| dispatcher.cluster.leader())
+        }
     };
     let Some(server) = server.filter(|server| server.epoch != dispatcher.cluster.epoch()) else {
-        return Ok(dispatcher.answer(Request::from_parts(head, body)).await);
+        return Ok(dispatcher.handle_locally(Request::from_parts(head, body)).await);
     };
     let client = Client::from_request_parts(&mut head, &dispatcher.base).await?;
     Ok(dispatcher.cluster.forward(&server, client, Request::from_parts(head, body)).await.unwrap_or_else(|error| {

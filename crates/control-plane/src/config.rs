@@ -1,4 +1,4 @@
-//! What an operator sets: [`RawConfig`] as it was typed, [`Config`] as it was checked. An error names the flag.
+//! Server settings: `RawConfig` as given on the command line, and the validated `Config`. Errors name the flag.
 
 mod storage;
 
@@ -22,17 +22,17 @@ pub const DEFAULT_CLUSTER_LISTEN: &str = "0.0.0.0:5051";
 /// The default of `--max-admissions`.
 pub const DEFAULT_MAX_ADMISSIONS: u64 = 10_000;
 /// The default of `--drain-timeout` on PostgreSQL. With the rest of the shutdown, it fits Kubernetes' 30 s grace period.
-const CLUSTER_DRAIN: Duration = Duration::from_secs(20);
+const CLUSTER_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The database's file in the data directory.
 pub(crate) const DATABASE: &str = "muster.db";
-/// The authority's certificate in the data directory.
+/// The CA certificate's file in the data directory.
 pub(crate) const CA_FILE: &str = "ca.pem";
 
-/// Flags as they were typed.
+/// Unvalidated flag values.
 #[derive(Debug, Clone)]
 pub struct RawConfig {
-    /// `--data-dir`: where everything is kept; made when it does not exist.
+    /// `--data-dir`: the data directory; created if it does not exist.
     pub data_dir: PathBuf,
     /// `--opamp-listen`: where agents connect.
     pub opamp_listen: String,
@@ -40,21 +40,21 @@ pub struct RawConfig {
     pub listen: String,
     /// `--insecure-http`: no TLS; only on loopback addresses.
     pub insecure_http: bool,
-    /// `--public-url`: the console's URL as people and agents see it.
+    /// `--public-url`: the console's URL as seen by users and agents.
     pub public_url: Option<String>,
-    /// `--tls-cert`: a certificate chain of one's own.
+    /// `--tls-cert`: a user-supplied certificate chain.
     pub tls_cert: Option<PathBuf>,
     /// `--tls-key`: its key.
     pub tls_key: Option<PathBuf>,
-    /// `--trusted-proxy`: addresses or networks whose X-Forwarded headers are believed.
+    /// `--trusted-proxy`: addresses or networks whose `X-Forwarded-*` headers are trusted.
     pub trusted_proxies: Vec<String>,
     /// `--key-file`: the key that secrets are sealed with; `master.key` in the data directory by default.
     pub key_file: Option<PathBuf>,
     /// `--max-message`: the largest OpAMP message after decompression, such as `16MiB`.
     pub max_message: String,
-    /// `--max-agents`: how many agents may be known at most; 0: no limit.
+    /// `--max-agents`: maximum number of known agents; 0 for no limit.
     pub max_agents: u64,
-    /// `--agent-expiry`: how long a disconnected agent is remembered, such as `30d`; 0: for ever.
+    /// `--agent-expiry`: how long a disconnected agent is retained, such as `30d`; 0 for no expiry.
     pub agent_expiry: String,
     /// `--audit-retention`: how long audit entries are kept; 0: forever.
     pub audit_retention: String,
@@ -64,8 +64,8 @@ pub struct RawConfig {
     pub deployment_retention: String,
     /// `--revision-retention`: the same for revisions.
     pub revision_retention: String,
-    /// `--rollout-patience`: how long a rollout waits for agents that left before they answered, such as `5m`; 0: without
-    /// end, where nobody else of the batch is left.
+    /// `--rollout-patience`: how long a rollout waits for agents that disconnected before responding, such as `5m`.
+    /// With 0 it waits indefinitely if no other agent of the batch remains.
     pub rollout_patience: String,
     /// `--host-offline-after`: silence after which a host leaves routes and DNS.
     pub host_offline_after: String,
@@ -73,11 +73,11 @@ pub struct RawConfig {
     pub failover_after: String,
     /// `--public-metrics`: `/metrics` needs no token.
     pub public_metrics: bool,
-    /// The server's version, as the API and the database tell it.
+    /// The server's version, as reported by the API and recorded in the database.
     pub version: String,
-    /// Addresses that networks of projects on hosts come from; empty: 10.208.0.0/12.
+    /// Address range for project networks on hosts; empty for 10.208.0.0/12.
     pub network_range: String,
-    /// Addresses of hosts in the mesh; empty: 10.98.0.0/16.
+    /// Address range for hosts in the mesh; empty for 10.98.0.0/16.
     pub mesh_range: String,
     /// `--database-url`: PostgreSQL instead of SQLite.
     pub database_url: Option<DatabaseUrl>,
@@ -93,7 +93,7 @@ pub struct RawConfig {
     pub max_admissions: u64,
 }
 
-/// Checked settings.
+/// Validated settings.
 #[derive(Debug, Clone)]
 pub struct Config {
     pub(crate) data_dir: PathBuf,
@@ -111,9 +111,9 @@ pub struct Config {
     pub(crate) timers: hosting::Timers,
     pub(crate) public_metrics: bool,
     pub(crate) version: String,
-    /// Where addresses of containers and of hosts come from.
+    /// Address ranges for containers and hosts.
     pub(crate) ranges: Ranges,
-    /// How long changes of agents are collected before they are written.
+    /// Interval at which agent changes are flushed to the database.
     pub(crate) write_behind: Duration,
     /// PostgreSQL, or `None` for SQLite.
     pub database_url: Option<DatabaseUrl>,
@@ -129,21 +129,21 @@ pub struct Config {
     pub max_admissions: usize,
 }
 
-/// Where TLS comes from.
+/// The source of the TLS certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum TlsChoice {
-    /// Our own authority.
-    Own,
-    /// A certificate of one's own.
+    /// Issued by the built-in CA.
+    BuiltInCa,
+    /// Supplied by the user.
     Files(CertificateFiles),
-    /// None: loopback only.
+    /// No TLS; loopback only.
     Off,
 }
 
-/// `--public-url`, taken apart.
+/// A parsed `--public-url`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PublicUrl {
-    /// Without a final slash.
+    /// The URL without a trailing slash.
     pub(crate) text: String,
     /// Its host, without brackets or port.
     pub(crate) host: String,
@@ -151,12 +151,11 @@ pub(crate) struct PublicUrl {
     pub(crate) secure: bool,
 }
 
-/// A setting that makes no sense.
+/// An invalid setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
-    /// The flag.
     pub flag: &'static str,
-    /// What is wrong and what would be right.
+    /// The problem and how to fix it.
     pub reason: String,
 }
 
@@ -168,12 +167,12 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-fn wrong<T>(flag: &'static str, reason: impl Into<String>) -> Result<T, ConfigError> {
+fn invalid<T>(flag: &'static str, reason: impl Into<String>) -> Result<T, ConfigError> {
     Err(ConfigError { flag, reason: reason.into() })
 }
 
 impl RawConfig {
-    /// The given places and version, everything else as it is by default.
+    /// Creates a configuration with the given paths, addresses and version, and defaults for the rest.
     pub fn new(
         data_dir: impl Into<PathBuf>,
         opamp_listen: impl Into<String>,
@@ -213,13 +212,13 @@ impl RawConfig {
         }
     }
 
-    /// Checks each setting and how they go together.
+    /// Validates each setting and their combination.
     pub fn check(self) -> Result<Config, ConfigError> {
         let retention = retention(&self)?;
         let opamp_listen = address("--opamp-listen", &self.opamp_listen, 4320)?;
         let listen = address("--listen", &self.listen, 5050)?;
         if opamp_listen == listen && listen.port() != 0 {
-            return wrong(
+            return invalid(
                 "--opamp-listen",
                 format!("{listen} is also used by --listen; choose different ports"),
             );
@@ -232,14 +231,14 @@ impl RawConfig {
                         "is for local testing only, but {flag} is {address}; listen on 127.0.0.1, or \
                          remove --insecure-http (TLS needs no setup)"
                     );
-                    return wrong("--insecure-http", reason);
+                    return invalid("--insecure-http", reason);
                 }
             }
         }
         let public_url = self.public_url.map(|url| public_url(&url)).transpose()?;
         if let Some(url) = public_url.as_ref().filter(|url| !url.secure && tls != TlsChoice::Off) {
             let reason = format!("{} uses http, but this server serves HTTPS; use https://", url.text);
-            return wrong("--public-url", reason);
+            return invalid("--public-url", reason);
         }
         let Storage { database_url, blob_store, .. } =
             Storage::new(&self.data_dir, self.database_url, self.blob_store.as_deref())?;
@@ -248,10 +247,10 @@ impl RawConfig {
             if self.key_file.is_none() {
                 let reason = "is required with --database-url, and every server needs the same key; create one \
                               with `muster admin generate-key FILE`, or pass master.key of a migrated installation";
-                return wrong("--key-file", reason);
+                return invalid("--key-file", reason);
             }
             if cluster_listen.port() != 0 && [opamp_listen, listen].contains(&cluster_listen) {
-                return wrong(
+                return invalid(
                     "--cluster-listen",
                     format!("{cluster_listen} is used twice; choose another port"),
                 );
@@ -278,7 +277,7 @@ impl RawConfig {
             tls,
             public_url,
             trusted_proxies: TrustedProxies::parse(&self.trusted_proxies)
-                .or_else(|reason| wrong("--trusted-proxy", reason))?,
+                .or_else(|reason| invalid("--trusted-proxy", reason))?,
             max_message: max_message(&self.max_message)?,
             max_agents: (self.max_agents > 0).then_some(self.max_agents),
             agent_expiry: duration("--agent-expiry", &self.agent_expiry)?,
@@ -294,9 +293,9 @@ impl RawConfig {
 }
 
 fn drain_timeout(text: Option<&str>, is_cluster: bool) -> Result<Duration, ConfigError> {
-    let Some(text) = text else { return Ok(if is_cluster { CLUSTER_DRAIN } else { Duration::ZERO }) };
+    let Some(text) = text else { return Ok(if is_cluster { CLUSTER_DRAIN_TIMEOUT } else { Duration::ZERO }) };
     match duration("--drain-timeout", text)?.unwrap_or_default() {
-        timeout if timeout > Duration::from_hours(1) => wrong("--drain-timeout", "must be at most 1h"),
+        timeout if timeout > Duration::from_hours(1) => invalid("--drain-timeout", "must be at most 1h"),
         timeout => Ok(timeout),
     }
 }
@@ -309,7 +308,7 @@ fn advertised(text: String) -> Result<String, ConfigError> {
             && authority.port_u16().is_some_and(|port| port != 0)
     };
     if text.contains('@') || !text.parse().is_ok_and(is_reachable) {
-        return wrong(
+        return invalid(
             "--cluster-advertise",
             "must be a HOST:PORT that other servers can reach, such as 10.0.0.1:5051",
         );
@@ -317,13 +316,13 @@ fn advertised(text: String) -> Result<String, ConfigError> {
     Ok(text)
 }
 
-/// A block of addresses with at least so many of them that `most` leading bits are the same at most.
-fn range(flag: &'static str, text: &str, usual: &str, most: u8) -> Result<Subnet, ConfigError> {
-    let text = if text.is_empty() { usual } else { text };
+/// Parses an address range whose prefix length is at most `max_prefix`.
+fn range(flag: &'static str, text: &str, default: &str, max_prefix: u8) -> Result<Subnet, ConfigError> {
+    let text = if text.is_empty() { default } else { text };
     let subnet: Subnet =
-        text.parse().or_else(|error: model::hosting::BadSubnet| wrong(flag, error.to_string()))?;
-    if subnet.prefix > most {
-        return wrong(flag, format!("{text} is too small; use a /{most} or larger"));
+        text.parse().or_else(|error: model::hosting::BadSubnet| invalid(flag, error.to_string()))?;
+    if subnet.prefix > max_prefix {
+        return invalid(flag, format!("{text} is too small; use a /{max_prefix} or larger"));
     }
     Ok(subnet)
 }
@@ -333,7 +332,7 @@ fn ranges(networks: &str, mesh: &str) -> Result<Ranges, ConfigError> {
     let networks = range("--network-range", networks, DEFAULT_NETWORK_RANGE, 16)?;
     let mesh = range("--mesh-range", mesh, DEFAULT_MESH_RANGE, 24)?;
     if mesh.overlaps(networks) && mesh.prefix <= networks.prefix {
-        return wrong(
+        return invalid(
             "--mesh-range",
             format!("{mesh} covers --network-range {networks}; choose separate ranges"),
         );
@@ -342,7 +341,7 @@ fn ranges(networks: &str, mesh: &str) -> Result<Ranges, ConfigError> {
 }
 
 impl Config {
-    /// Writes changes of agents after this time instead of after a second: for tests.
+    /// Overrides the one-second flush interval for agent changes, for tests.
     #[must_use]
     pub fn with_write_behind(mut self, interval: Duration) -> Self {
         self.write_behind = interval;
@@ -362,33 +361,32 @@ impl Config {
         self.data_dir.join(DATABASE)
     }
 
-    /// The certificate authority's certificate, for clients.
+    /// Path of the CA certificate.
     pub(crate) fn ca_file(&self) -> PathBuf {
         self.data_dir.join(CA_FILE)
     }
 
-    /// The addresses that are listened on.
     pub(crate) fn addresses(&self) -> [IpAddr; 2] {
         [self.opamp_listen.ip(), self.listen.ip()]
     }
 }
 
-/// `port` is the one of the example in the error.
+/// Parses a listen address. `port` is used in the error's example.
 fn address(flag: &'static str, text: &str, port: u16) -> Result<SocketAddr, ConfigError> {
     let text =
         text.strip_prefix("localhost:").map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
     text.parse()
-        .or_else(|_| wrong(flag, format!("invalid address {text:?}; use 0.0.0.0:{port} or [::]:{port}")))
+        .or_else(|_| invalid(flag, format!("invalid address {text:?}; use 0.0.0.0:{port} or [::]:{port}")))
 }
 
 fn tls_choice(off: bool, cert: Option<PathBuf>, key: Option<PathBuf>) -> Result<TlsChoice, ConfigError> {
     match (off, cert, key) {
         (true, None, None) => Ok(TlsChoice::Off),
-        (true, ..) => wrong("--insecure-http", "conflicts with --tls-cert and --tls-key"),
+        (true, ..) => invalid("--insecure-http", "conflicts with --tls-cert and --tls-key"),
         (false, Some(certificate), Some(key)) => Ok(TlsChoice::Files(CertificateFiles { certificate, key })),
-        (false, None, None) => Ok(TlsChoice::Own),
-        (false, Some(_), None) => wrong("--tls-cert", "requires --tls-key"),
-        (false, None, Some(_)) => wrong("--tls-key", "requires --tls-cert"),
+        (false, None, None) => Ok(TlsChoice::BuiltInCa),
+        (false, Some(_), None) => invalid("--tls-cert", "requires --tls-key"),
+        (false, None, Some(_)) => invalid("--tls-key", "requires --tls-cert"),
     }
 }
 
@@ -396,20 +394,20 @@ pub(crate) fn public_url(text: &str) -> Result<PublicUrl, ConfigError> {
     let flag = "--public-url";
     let trimmed = text.trim_end_matches('/');
     let text = &api::without_user(text);
-    let uri: http::Uri = trimmed
-        .parse()
-        .or_else(|_| wrong(flag, format!("invalid URL {text:?}; use one like https://muster.example.org")))?;
+    let uri: http::Uri = trimmed.parse().or_else(|_| {
+        invalid(flag, format!("invalid URL {text:?}; use one like https://muster.example.org"))
+    })?;
     let secure = match uri.scheme_str() {
         Some("https") => true,
         Some("http") => false,
-        _ => return wrong(flag, format!("{text:?} must begin with https:// or http://")),
+        _ => return invalid(flag, format!("{text:?} must begin with https:// or http://")),
     };
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     if host.is_empty() || uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-        return wrong(flag, format!("{text:?} must have a host and no username"));
+        return invalid(flag, format!("{text:?} must have a host and no username"));
     }
     if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
-        return wrong(flag, format!("{text:?} must end after the host and port: a path is not supported"));
+        return invalid(flag, format!("{text:?} must end after the host and port: a path is not supported"));
     }
     Ok(PublicUrl { text: trimmed.to_owned(), host: host.to_owned(), secure })
 }
@@ -425,22 +423,24 @@ fn max_message(text: &str) -> Result<MessageLimit, ConfigError> {
     };
     let bytes =
         factor.zip(digits.parse::<usize>().ok()).and_then(|(factor, number)| number.checked_mul(factor));
-    let Some(bytes) = bytes else { return wrong(flag, format!("invalid size {text:?}; use one like 16MiB")) };
+    let Some(bytes) = bytes else {
+        return invalid(flag, format!("invalid size {text:?}; use one like 16MiB"));
+    };
     if bytes < 1024 {
-        return wrong(
+        return invalid(
             flag,
             format!("{text} is too small for a status report; use 1KiB to {MAX_MESSAGE_CEILING} bytes"),
         );
     }
-    MessageLimit::try_new(bytes).or_else(|error| wrong(flag, error.to_string()))
+    MessageLimit::try_new(bytes).or_else(|error| invalid(flag, error.to_string()))
 }
 
-/// `90s`, `15m`, `12h`, `30d`; `0`: none.
+/// Parses a duration such as `90s`, `15m`, `12h` or `30d`. Returns `None` for `0`.
 fn duration(flag: &'static str, text: &str) -> Result<Option<Duration>, ConfigError> {
     match parse_duration(text) {
         Some(Duration::ZERO) => Ok(None),
         Some(duration) => Ok(Some(duration)),
-        None => wrong(flag, format!("invalid duration {text:?}; use one like 90s, 15m, 12h or 30d")),
+        None => invalid(flag, format!("invalid duration {text:?}; use one like 90s, 15m, 12h or 30d")),
     }
 }
 
@@ -456,11 +456,11 @@ fn retention(raw: &RawConfig) -> Result<store::Retention, ConfigError> {
 fn timers(offline_after: &str, failover_after: &str) -> Result<hosting::Timers, ConfigError> {
     let offline_after = duration("--host-offline-after", offline_after)?.unwrap_or_default();
     if !(1..=600).contains(&offline_after.as_secs()) {
-        return wrong("--host-offline-after", "must be between 1s and 10m".to_owned());
+        return invalid("--host-offline-after", "must be between 1s and 10m".to_owned());
     }
     match duration("--failover-after", failover_after)? {
         Some(failover_after) => Ok(hosting::Timers { offline_after, failover_after }),
-        None => wrong("--failover-after", "must be at least 1s".to_owned()),
+        None => invalid("--failover-after", "must be at least 1s".to_owned()),
     }
 }
 
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_setting_names_its_flag() {
+    fn invalid_setting_names_its_flag() {
         type Change = fn(&mut RawConfig);
         let cases: [(&str, Change); 23] = [
             ("--database-url", |raw| raw.database_url = Some("mysql://db/muster".to_owned().into())),
@@ -510,22 +510,22 @@ mod tests {
     }
 
     #[test]
-    fn an_error_shows_an_example_that_fits_and_no_password() {
-        let mut wrong = raw();
-        wrong.listen = "5050".to_owned();
-        assert!(wrong.check().unwrap_err().reason.contains("0.0.0.0:5050"));
+    fn errors_show_matching_example_and_hide_passwords() {
+        let mut config = raw();
+        config.listen = "5050".to_owned();
+        assert!(config.check().unwrap_err().reason.contains("0.0.0.0:5050"));
         for url in
             ["https://me:secret@muster.example.org", "ftp://me:secret@a", "https://me:secret@", "secret@ a"]
         {
-            let mut wrong = raw();
-            wrong.public_url = Some(url.to_owned());
-            let text = wrong.check().unwrap_err().to_string();
+            let mut config = raw();
+            config.public_url = Some(url.to_owned());
+            let text = config.check().unwrap_err().to_string();
             assert!(!text.contains("secret"), "{text}");
         }
     }
 
     #[test]
-    fn what_is_set_is_understood() {
+    fn parses_valid_settings() {
         let config = RawConfig {
             public_url: Some("https://muster.example.org:8443/".to_owned()),
             max_message: "64MiB".to_owned(),
@@ -563,8 +563,8 @@ mod tests {
         assert_eq!(parse_duration("90s"), Some(Duration::from_secs(90)));
         assert_eq!(parse_duration("30d"), Some(Duration::from_secs(2_592_000)));
         assert_eq!(parse_duration("1m30s"), Some(Duration::from_secs(90)));
-        for junk in ["", "s", "1", "500ms", "-1d", "1.5s", "99999999999d", "é"] {
-            assert_eq!(parse_duration(junk), None, "{junk}");
+        for invalid in ["", "s", "1", "500ms", "-1d", "1.5s", "99999999999d", "é"] {
+            assert_eq!(parse_duration(invalid), None, "{invalid}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Looks for what keeps a server on this machine from working. Each check says what it found and, where something is
-//! wrong, what to do. Nothing is changed; a server may be running.
+//! `muster doctor`: checks for problems that would keep a server on this machine from working. Each check reports a
+//! finding and, on a problem, advice. The checks change nothing, and a server may be running.
 
 mod certificate;
 mod data;
@@ -12,13 +12,13 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-/// What is looked at: the server's flags.
+/// The server flags to check.
 #[derive(Debug, Clone)]
-pub struct Subject {
+pub struct DoctorOptions {
     /// `--data-dir`, `--database-url` and `--blob-store`.
     pub storage: crate::config::Storage,
-    /// Whether somebody named the data directory: then it must be there.
-    pub is_data_dir_named: bool,
+    /// Whether the data directory was given explicitly, in which case it must exist.
+    pub is_data_dir_explicit: bool,
     /// `--key-file`.
     pub key_file: Option<PathBuf>,
     /// `--opamp-listen`.
@@ -31,61 +31,56 @@ pub struct Subject {
     pub tls_cert: Option<PathBuf>,
 }
 
-/// How a check went.
+/// The outcome of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// It works, but not for long or not for many.
+    /// Works, but may fail later or at scale.
     Warning,
-    /// It does not work.
+    /// The check failed.
     Failed,
-    /// There was nothing to look at.
+    /// There was nothing to check.
     Skipped,
 }
 
-/// What a check found.
+/// The result of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// What was looked at.
+    /// The name of the check.
     pub check: &'static str,
-    /// How it is.
     pub state: State,
-    /// What was found.
+    /// A description of the result.
     pub finding: String,
-    /// What to do; empty where nothing is.
+    /// How to fix it; empty if no action is needed.
     pub advice: String,
 }
 
 impl Finding {
-    /// As it should be.
     pub fn ok(check: &'static str, finding: impl Into<String>) -> Self {
         Self { check, state: State::Ok, finding: finding.into(), advice: String::new() }
     }
 
-    /// There was nothing to look at.
     pub fn skipped(check: &'static str, finding: impl Into<String>) -> Self {
         Self { check, state: State::Skipped, finding: finding.into(), advice: String::new() }
     }
 
-    /// It works, but.
     pub fn warning(check: &'static str, finding: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { check, state: State::Warning, finding: finding.into(), advice: advice.into() }
     }
 
-    /// It does not work.
     pub fn failed(check: &'static str, finding: impl Into<String>, advice: impl Into<String>) -> Self {
         Self { check, state: State::Failed, finding: finding.into(), advice: advice.into() }
     }
 }
 
-/// Looks at everything that is on this machine. Blocks.
-pub fn examine(subject: &Subject) -> Vec<Finding> {
-    let data = data::look(subject);
+/// Runs all local checks. Blocks.
+pub fn run_checks(options: &DoctorOptions) -> Vec<Finding> {
+    let data = data::run(options);
     let mut findings = data.findings;
-    findings.extend(machine::ports(subject, data.server_runs));
+    findings.extend(machine::ports(options, data.server_running));
     findings.push(machine::descriptors());
-    findings.extend(certificate::look(subject));
+    findings.extend(certificate::run(options));
     findings
 }

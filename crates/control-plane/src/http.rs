@@ -18,7 +18,7 @@ pub(crate) struct Context {
     pub(crate) base: server_base::Context,
     pub(crate) fleet: fleet::Runtime,
     pub(crate) cluster: Arc<server_base::cluster::Cluster>,
-    /// `None` on a server that does not lead.
+    /// `None` on a follower.
     pub(crate) hosting: Option<hosting::Runtime>,
     pub(crate) sources: crate::sources::Sources,
     pub(crate) readiness: Arc<health::Readiness>,

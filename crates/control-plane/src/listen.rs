@@ -10,7 +10,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::config::Config;
 use crate::doctor::is_locked;
 
-/// Connections that may wait to be accepted: a fleet that comes back after an outage does so at once.
+/// Listen backlog. After an outage, a whole fleet reconnects at once.
 const BACKLOG: i32 = 4096;
 
 /// The open sockets.
@@ -24,17 +24,15 @@ pub struct Listeners {
     pub cluster: Option<TcpListener>,
 }
 
-/// A socket that could not be opened.
+/// An error opening a socket.
 #[derive(Debug, thiserror::Error)]
 #[error("{flag}: cannot listen on {address}{}", hint(source, running.as_deref()))]
 pub struct ListenError {
     /// The flag that names the address.
     pub flag: &'static str,
-    /// The address.
     pub address: SocketAddr,
-    /// What the system says.
     pub source: io::Error,
-    /// The data directory, when a server runs on it.
+    /// The data directory, if a server is running on it.
     pub running: Option<PathBuf>,
 }
 
@@ -59,9 +57,10 @@ impl Listeners {
         let running = || is_locked(&config.database()).then(|| config.data_dir.clone());
         let failed = |flag, address| move |source| ListenError { flag, address, source, running: running() };
         let flag = "--opamp-listen";
-        let opamp = shared(config.opamp_listen, threads.max(1)).map_err(failed(flag, config.opamp_listen))?;
-        let console = single(config.listen).map_err(failed("--listen", config.listen))?;
-        let cluster = config.database_url.as_ref().map(|_| single(config.cluster_listen)).transpose();
+        let opamp =
+            bind_shared(config.opamp_listen, threads.max(1)).map_err(failed(flag, config.opamp_listen))?;
+        let console = bind_exclusive(config.listen).map_err(failed("--listen", config.listen))?;
+        let cluster = config.database_url.as_ref().map(|_| bind_exclusive(config.cluster_listen)).transpose();
         Ok(Self {
             opamp,
             console,
@@ -69,7 +68,7 @@ impl Listeners {
         })
     }
 
-    /// Other handles on the same sockets, which keep the ports while a server restarts in its process.
+    /// Duplicates the sockets, which keeps the ports bound while a server restarts within its process.
     pub fn try_clone(&self) -> io::Result<Self> {
         Ok(Self {
             opamp: self.opamp.iter().map(TcpListener::try_clone).collect::<io::Result<_>>()?,
@@ -98,16 +97,16 @@ fn socket(address: SocketAddr, share: bool) -> io::Result<Socket> {
     Ok(socket)
 }
 
-fn single(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind_exclusive(address: SocketAddr) -> io::Result<TcpListener> {
     socket(address, false).map(TcpListener::from)
 }
 
-/// Sharing a port is possible also with another server of the same user, which would then get half of the agents.
-/// So the port is first opened alone.
-fn shared(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
+/// `SO_REUSEPORT` would also share the port with another server of the same user, which would get half of the agents.
+/// To detect that, the port is first bound exclusively.
+fn bind_shared(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
     let address = {
-        let alone = single(address)?;
-        let port = alone.local_addr()?.port();
+        let probe = bind_exclusive(address)?;
+        let port = probe.local_addr()?.port();
         SocketAddr::new(address.ip(), port)
     };
     (0..count).map(|_| socket(address, true).map(TcpListener::from)).collect()
@@ -119,12 +118,12 @@ mod tests {
 
     #[test]
     fn the_threads_share_one_port_and_another_server_does_not_get_it() {
-        let first = shared("127.0.0.1:0".parse().unwrap(), 3).unwrap();
+        let first = bind_shared("127.0.0.1:0".parse().unwrap(), 3).unwrap();
         let address = first[0].local_addr().unwrap();
         assert!(first.iter().all(|socket| socket.local_addr().unwrap() == address));
-        let second = shared(address, 3).unwrap_err();
+        let second = bind_shared(address, 3).unwrap_err();
         assert_eq!(second.kind(), io::ErrorKind::AddrInUse);
         drop(first);
-        shared(address, 3).unwrap();
+        bind_shared(address, 3).unwrap();
     }
 }

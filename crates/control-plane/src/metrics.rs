@@ -1,4 +1,4 @@
-//! The Prometheus page at `GET /metrics`, assembled from the fleet, hosting, the store and the process.
+//! The Prometheus metrics at `GET /metrics`, collected from the fleet, hosting, the store and the process.
 
 mod page;
 mod process;

@@ -1,5 +1,5 @@
-//! What a server needs before it can serve, made where it is missing: the directory, the database, the key, the
-//! certificate authority, a login, an enrolment token. Everything that is made is durable before it is shown.
+//! Creates whatever a server needs and lacks: the data directory, database, master key, CA, admin user and enrolment
+//! token. Everything is durable before it is shown.
 
 mod postgres;
 
@@ -13,7 +13,7 @@ use server_base::auth::{HashError, hash_password};
 use server_base::blobs::backend::Backend;
 use server_base::blobs::claim::{self, ClaimError};
 use server_base::blobs::files::FileBlobs;
-use server_base::ca::{Authority, CaError, CertificateSource, FilesError, server_names};
+use server_base::ca::{CaError, CertificateAuthority, CertificateSource, FilesError, server_names};
 use server_base::clock;
 use server_base::random;
 use server_base::secrets::{KeyError, MasterKey, SealError, Sealer};
@@ -27,44 +27,41 @@ use zeroize::Zeroizing;
 use crate::config::{Config, DATABASE, TlsChoice};
 use crate::installation::{self, LocateError, POSTGRES_MARKER, write_atomically};
 
-/// The user that a first start makes.
+/// The user created on first start.
 pub(crate) const ADMIN: &str = "admin";
 pub(crate) const KEY_ID: &str = "master_key_id";
 const CA_CERTIFICATE: &str = "ca_certificate";
 const CA_KEY: &str = "ca_key";
 
-/// Why a server cannot start.
+/// An error that prevents a server from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// The data directory cannot be used.
     #[error("--data-dir: cannot {action} {}", path.display())]
     Directory {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// The directory or file.
         path: PathBuf,
-        /// What the system says.
         source: io::Error,
     },
-    /// The data directory is someone else's: it must not be taken over.
+    /// The data directory is used for other purposes and must not be taken over.
     #[error(
         "--data-dir: {} contains other files and is accessible to other users (mode {mode:03o}); use a \
          dedicated directory (created if missing), or run chmod 700 on this one",
         path.display()
     )]
     Shared {
-        /// The directory.
         path: PathBuf,
         /// Its permissions.
         mode: u32,
     },
-    /// Another server has the data directory.
+    /// Another server is using the data directory.
     #[error("--data-dir: another muster server is running on {}; stop it first, or use another directory", .0.display())]
     InUse(PathBuf),
     /// The database cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The certificates between servers cannot be made.
+    /// The cluster's certificates cannot be generated.
     #[error(transparent)]
     ClusterTls(#[from] server_base::cluster::TlsError),
     /// The flags do not lead to this installation's database.
@@ -88,20 +85,20 @@ pub enum SetupError {
     /// A password cannot be hashed.
     #[error(transparent)]
     Hash(#[from] HashError),
-    /// No randomness.
+    /// The system RNG failed.
     #[error("the system random number generator failed")]
     Random(#[source] io::Error),
 }
 
-/// What is shown once, on a first start.
+/// Credentials that are shown once, on first start.
 #[derive(Clone, Default)]
 pub struct FirstStart {
-    /// The password of the user `admin`, if the user was made.
+    /// The password of the user `admin`, if it was just created.
     pub admin_password: Option<String>,
-    /// The enrolment token, if one was made.
+    /// The enrolment token, if it was just created.
     pub enrolment_token: Option<String>,
-    /// Nobody has ever logged in, and no password was made now: the one of the first start may be lost, which is shown
-    /// once and only when the server listens.
+    /// Whether the initial password may be lost: nobody has ever logged in, and this start created no password. It is
+    /// shown only once, and only after the server listens.
     pub is_login_lost: bool,
 }
 
@@ -111,24 +108,24 @@ impl std::fmt::Debug for FirstStart {
     }
 }
 
-/// What a server works with.
+/// The result of setup.
 #[derive(Debug)]
-pub(crate) struct Ready {
+pub(crate) struct Prepared {
     pub(crate) store: Store,
     pub(crate) blobs: FileBlobs,
     pub(crate) sealer: Sealer,
     pub(crate) certificates: Option<CertificateSource>,
     pub(crate) first_start: FirstStart,
-    /// When the data was restored from a back-up, RFC 3339.
+    /// When the data was restored from a backup, in RFC 3339.
     pub(crate) restored_at: Option<String>,
 }
 
 /// Prepares everything. Servers may do this at the same time on one database. One that fails leaves the cluster again.
-pub(crate) async fn prepare(config: &Config) -> Result<Ready, SetupError> {
+pub(crate) async fn prepare(config: &Config) -> Result<Prepared, SetupError> {
     let storage = config.storage();
     storage.check_marker()?;
     let backend = storage.blobs()?;
-    make_directory(&config.data_dir)?;
+    create_data_dir(&config.data_dir)?;
     let key = match &config.database_url {
         Some(url) => Some(postgres::check(config, url).await?),
         None => None,
@@ -147,7 +144,7 @@ async fn initialize(
     store: Store,
     key: Option<MasterKey>,
     backend: Backend,
-) -> Result<Ready, SetupError> {
+) -> Result<Prepared, SetupError> {
     let sealer = match key {
         Some(key) => Sealer::new(&key),
         None => sealer(config, &store).await?,
@@ -162,9 +159,9 @@ async fn initialize(
     }
     let blobs = FileBlobs::open(backend, store.is_shared());
     let certificates = certificates(config, &store, &sealer).await?;
-    let restored_at = restored(&store).await?;
+    let restored_at = restore_time(&store).await?;
     let first_start = first_start(&store).await?;
-    Ok(Ready { store, blobs, sealer, certificates, first_start, restored_at })
+    Ok(Prepared { store, blobs, sealer, certificates, first_start, restored_at })
 }
 
 /// Runs blocking work off the runtime.
@@ -174,15 +171,15 @@ pub(crate) async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|error| SetupError::Random(io::Error::other(error)))
 }
 
-/// The directory holds keys and hashes: nobody else looks into it. One that is not ours, such as `/tmp` or a home,
-/// is left as it is: taking it away from everyone else would break the machine.
-fn make_directory(path: &Path) -> Result<(), SetupError> {
+/// Creates the data directory with mode 0700, as it holds keys and hashes. A shared directory, such as `/tmp` or a home
+/// directory, is rejected, because restricting it would break the machine.
+fn create_data_dir(path: &Path) -> Result<(), SetupError> {
     let failed = |action| move |source| SetupError::Directory { action, path: path.to_owned(), source };
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed("make"))?;
     let mode = fs::metadata(path).map_err(failed("read"))?.permissions().mode();
     if mode & 0o077 != 0 {
         let entries: Vec<_> = fs::read_dir(path).and_then(|all| all.collect()).map_err(failed("read"))?;
-        // The root of a fresh ext4 volume holds that one.
+        // The root of a fresh ext4 volume contains `lost+found`.
         let is_used = entries.iter().any(|entry| entry.file_name() != "lost+found");
         if is_used && ![DATABASE, POSTGRES_MARKER].iter().any(|name| path.join(name).exists()) {
             return Err(SetupError::Shared { path: path.to_owned(), mode: mode & 0o7777 });
@@ -202,7 +199,7 @@ async fn open(config: &Config) -> Result<Store, SetupError> {
 
 async fn sealer(config: &Config, store: &Store) -> Result<Sealer, SetupError> {
     let sealed_with = store.setting(KEY_ID).await?;
-    let key = MasterKey::load_or_make(&config.key_file, sealed_with.as_deref())?;
+    let key = MasterKey::load_or_create(&config.key_file, sealed_with.as_deref())?;
     if sealed_with.is_none() {
         store.put_setting(KEY_ID, key.id()).await?;
     }
@@ -216,34 +213,38 @@ async fn certificates(
 ) -> Result<Option<CertificateSource>, SetupError> {
     match &config.tls {
         TlsChoice::Off => Ok(None),
-        TlsChoice::Files(files) => Ok(Some(CertificateSource::files(files.clone())?)),
-        TlsChoice::Own => {
+        TlsChoice::Files(files) => Ok(Some(CertificateSource::from_files(files.clone())?)),
+        TlsChoice::BuiltInCa => {
             let now = OffsetDateTime::now_utc();
-            let authority = authority(store, sealer, now).await?;
+            let authority = load_or_create_ca(store, sealer, now).await?;
             let path = config.ca_file();
             let failed = |source| SetupError::Directory { action: "write", path: path.clone(), source };
             write_atomically(&path, authority.certificate_pem().as_bytes(), 0o644).map_err(failed)?;
             let host = config.public_url.as_ref().map(|url| url.host.as_str());
             let names = server_names(host, &config.addresses());
-            Ok(Some(CertificateSource::own(authority, names, now)?))
+            Ok(Some(CertificateSource::from_ca(authority, names, now)?))
         }
     }
 }
 
-async fn authority(store: &Store, sealer: &Sealer, now: OffsetDateTime) -> Result<Authority, SetupError> {
+async fn load_or_create_ca(
+    store: &Store,
+    sealer: &Sealer,
+    now: OffsetDateTime,
+) -> Result<CertificateAuthority, SetupError> {
     if store.setting(CA_CERTIFICATE).await?.is_none() {
-        let (authority, key) = Authority::generate(now)?;
+        let (authority, key) = CertificateAuthority::generate(now)?;
         let key = (CA_KEY, sealer.seal(CA_KEY, Zeroizing::new(key).as_bytes())?, clock::now());
-        // Of servers that start together, the first one's CA counts.
+        // If servers start concurrently, the first CA wins.
         store.swap_setting(CA_CERTIFICATE, None, authority.certificate_pem().to_owned(), Some(key)).await?;
     }
-    let certificate = store.setting(CA_CERTIFICATE).await?.ok_or(CaError::Damaged)?;
-    let key = sealer.open(CA_KEY, &store.secret(CA_KEY).await?.ok_or(CaError::Damaged)?)?;
-    Ok(Authority::load(&certificate, std::str::from_utf8(&key).map_err(|_| CaError::Damaged)?)?)
+    let certificate = store.setting(CA_CERTIFICATE).await?.ok_or(CaError::Corrupt)?;
+    let key = sealer.open(CA_KEY, &store.secret(CA_KEY).await?.ok_or(CaError::Corrupt)?)?;
+    Ok(CertificateAuthority::load(&certificate, std::str::from_utf8(&key).map_err(|_| CaError::Corrupt)?)?)
 }
 
-/// Makes the first user, if there is none.
-async fn make_admin(store: &Store) -> Result<Option<String>, SetupError> {
+/// Creates the first user, if there is none.
+async fn create_admin(store: &Store) -> Result<Option<String>, SetupError> {
     if !store.users().await?.is_empty() {
         return Ok(None);
     }
@@ -264,8 +265,8 @@ async fn make_admin(store: &Store) -> Result<Option<String>, SetupError> {
     }
 }
 
-/// Whether the data comes from a back-up: agents may know a later past than this server does.
-async fn restored(store: &Store) -> Result<Option<String>, SetupError> {
+/// Returns when the data was restored from a backup, if ever. Agents may then have newer state than the server.
+async fn restore_time(store: &Store) -> Result<Option<String>, SetupError> {
     let read =
         |text: Option<String>| text.and_then(|text| text.parse().ok()).map(UnixMillis).map(clock::rfc3339);
     let at = read(store.setting(RESTORED_AT).await?);
@@ -277,17 +278,17 @@ async fn restored(store: &Store) -> Result<Option<String>, SetupError> {
     Ok(at)
 }
 
-/// Makes what a first start makes.
+/// Creates the admin user and the enrolment token if they are missing.
 async fn first_start(store: &Store) -> Result<FirstStart, SetupError> {
-    let admin_password = make_admin(store).await?;
+    let admin_password = create_admin(store).await?;
     let is_login_lost = admin_password.is_none() && store.setting(FIRST_LOGIN).await?.is_none();
     // In a cluster, the server that made the user also makes the token.
     let enrolment_token =
-        if admin_password.is_some() || !store.is_shared() { make_token(store).await? } else { None };
+        if admin_password.is_some() || !store.is_shared() { create_token(store).await? } else { None };
     Ok(FirstStart { admin_password, enrolment_token, is_login_lost })
 }
 
-/// A password and its hash.
+/// Generates a password and its hash.
 pub(crate) async fn new_password() -> Result<(String, String), SetupError> {
     let password = random::password().map_err(SetupError::Random)?;
     let text = Zeroizing::new(password.clone());
@@ -295,8 +296,8 @@ pub(crate) async fn new_password() -> Result<(String, String), SetupError> {
     Ok((password, hash))
 }
 
-/// Makes the first enrolment token, if there never was one.
-async fn make_token(store: &Store) -> Result<Option<String>, SetupError> {
+/// Creates the first enrolment token, if there never was one.
+async fn create_token(store: &Store) -> Result<Option<String>, SetupError> {
     if !store.credentials().await?.is_empty() {
         return Ok(None);
     }
@@ -307,8 +308,9 @@ async fn make_token(store: &Store) -> Result<Option<String>, SetupError> {
         created_at: clock::now(),
         expires_at: None,
     };
-    let told = serde_json::json!({ "label": credential.label, "expires_at": null });
-    let entry = AuditEntry::of_system(credential.created_at, "token.create", "token").with(None, Some(told));
+    let details = serde_json::json!({ "label": credential.label, "expires_at": null });
+    let entry =
+        AuditEntry::of_system(credential.created_at, "token.create", "token").with(None, Some(details));
     store.create_credential(credential, entry).await?;
     Ok(Some(token.as_str().to_owned()))
 }

@@ -1,6 +1,6 @@
 //! Git as a source of projects and configurations. On the leader, `follow` runs one task per source: `git` fetches a
-//! commit, and `project` or `configs` applies it by calling the API in this process, as any operator would. A sync
-//! therefore passes the same checks, and leaves the same audit entries, as a deployment or rollout by hand.
+//! commit, and `project` or `configs` applies it by calling the API in process, as any operator would. A sync therefore
+//! passes the same checks, and leaves the same audit entries, as a manual deployment or rollout.
 
 mod calls;
 mod configs;
@@ -31,8 +31,8 @@ use tokio::task::{AbortHandle, JoinSet};
 
 pub(crate) use routes::router;
 
-/// A checkout's uploads and build contexts are in memory, so only this many are worked on at once.
-const CHECKOUTS: usize = 2;
+/// Maximum number of concurrent checkouts. Their uploads and build contexts are held in memory.
+const MAX_CHECKOUTS: usize = 2;
 
 /// The Git sources of this server. It dereferences to the server's shared context.
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ struct Shared {
     setting: tokio::sync::Mutex<()>,
 }
 
-/// What the routes and a source's task share.
+/// State shared between the routes and a source's task.
 #[derive(Debug, Default)]
 struct Signal {
     wake: Notify,
@@ -63,14 +63,14 @@ struct Signal {
 
 #[derive(Debug, Default)]
 struct Live {
-    /// An operator asked for a sync that has not begun.
+    /// A requested sync that has not started.
     requested: Option<Approval>,
-    /// One that was asked for is running.
+    /// Whether a requested sync is running.
     is_busy: bool,
     checked_at: Option<UnixMillis>,
 }
 
-/// What a person has agreed to; nothing by default.
+/// The effects that a user has approved; none by default.
 #[derive(Debug, Default)]
 struct Approval {
     commit: String,
@@ -88,7 +88,7 @@ struct Status {
     synced_commit: Option<String>,
     reasons: Vec<String>,
     warnings: Vec<String>,
-    /// Whether the failure can pass without another commit.
+    /// Whether the failure is transient, so that it is retried without a new commit.
     retry: bool,
     /// Why the repository cannot be reached.
     unreachable: Option<String>,
@@ -109,7 +109,7 @@ impl Status {
 }
 
 /// A source as it is stored.
-struct Stored {
+struct StoredSource {
     row: GitSourceRow,
     settings: SourceSettings,
     status: Status,
@@ -135,14 +135,14 @@ impl Sources {
             directory: data_dir.join("git-checkouts"),
             changed: Notify::new(),
             signals: Mutex::default(),
-            checkouts: Semaphore::new(CHECKOUTS),
+            checkouts: Semaphore::new(MAX_CHECKOUTS),
             setting: tokio::sync::Mutex::default(),
         };
         Self { base, shared: Arc::new(shared) }
     }
 
-    /// Starts the leader's tasks. `api` answers their calls.
-    pub(crate) fn lead(&self, api: Router) {
+    /// Starts the leader's tasks. `api` serves their calls.
+    pub(crate) fn start(&self, api: Router) {
         self.spawn(self.clone().supervise(api));
         let this = self.clone();
         server_base::alerts::watch(self, &[Rule::GitSyncFailed], move || this.clone().conditions());
@@ -177,24 +177,24 @@ impl Sources {
         }
     }
 
-    async fn all(&self) -> Result<Vec<Stored>, StoreError> {
+    async fn all(&self) -> Result<Vec<StoredSource>, StoreError> {
         let parse = |row: GitSourceRow| {
             let corrupt = |_| StoreError::Corrupt("Git source");
             let settings = serde_json::from_str(&row.settings).map_err(corrupt)?;
-            Ok(Stored { settings, status: serde_json::from_str(&row.status).map_err(corrupt)?, row })
+            Ok(StoredSource { settings, status: serde_json::from_str(&row.status).map_err(corrupt)?, row })
         };
         self.store.git_sources().await?.into_iter().map(parse).collect()
     }
 
-    fn signal(&self, source: &Stored) -> Arc<Signal> {
+    fn signal(&self, source: &StoredSource) -> Arc<Signal> {
         lock(&self.shared.signals).entry(source.key()).or_default().clone()
     }
 
     /// The reasons stay out of alerts: they can quote files and logs.
     async fn conditions(self) -> Result<Vec<Condition>, StoreError> {
-        let condition = |Stored { row, settings, status }: Stored| {
-            let (name, commit) = (row.name, short(status.commit.as_deref().unwrap_or_default()));
-            let what = match status.state() {
+        let condition = |StoredSource { row, settings, status }: StoredSource| {
+            let (name, commit) = (row.name, short_commit(status.commit.as_deref().unwrap_or_default()));
+            let problem = match status.state() {
                 SourceState::Failed if status.unreachable.is_some() => {
                     "cannot read its repository".to_owned()
                 }
@@ -203,7 +203,7 @@ impl Sources {
                 SourceState::Syncing => return Some(Condition::unknown(Rule::GitSyncFailed, name)),
                 SourceState::Deploying | SourceState::Synced | SourceState::Superseded => return None,
             };
-            let summary = format!("The Git source {name} {what}; see muster sources show {name}");
+            let summary = format!("The Git source {name} {problem}; see muster sources show {name}");
             let owner = settings.project.map_or(Owner::Server, Owner::Project);
             Some(Condition::new(Rule::GitSyncFailed, name, owner, summary))
         };
@@ -211,43 +211,43 @@ impl Sources {
     }
 }
 
-impl Stored {
+impl StoredSource {
     fn key(&self) -> (String, i64) {
         (self.row.name.clone(), self.row.version)
     }
 }
 
-fn short(commit: &str) -> &str {
+fn short_commit(commit: &str) -> &str {
     commit.get(..12).unwrap_or(commit)
 }
 
 /// Why a commit was not applied.
 #[derive(Debug)]
-enum Stop {
-    /// The commit is at fault.
-    Broken(String),
-    /// The network, the hosts or the server is; the next poll tries again.
+enum SyncError {
+    /// The commit is invalid.
+    Permanent(String),
+    /// A failure of the network, the hosts or the server. The next poll retries.
     Temporary(String),
-    /// A person must agree to these effects.
+    /// A user must approve these effects.
     NeedsApproval(Vec<String>),
 }
 
 /// A commit that was fetched and is being applied.
 struct Attempt<'a> {
-    calls: &'a calls::Calls,
+    calls: &'a calls::LocalApi,
     settings: &'a SourceSettings,
     /// For deployments and revisions: the commit and its subject.
     message: String,
-    /// The effects that a person has agreed to for this commit.
+    /// The effects that a user has approved for this commit.
     approved: &'a [String],
     status: &'a mut Status,
 }
 
 impl Attempt<'_> {
-    fn require_approval(&self, reasons: Vec<String>) -> Result<(), Stop> {
+    fn require_approval(&self, reasons: Vec<String>) -> Result<(), SyncError> {
         match reasons.iter().all(|it| self.approved.contains(it)) {
             true => Ok(()),
-            false => Err(Stop::NeedsApproval(reasons)),
+            false => Err(SyncError::NeedsApproval(reasons)),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! What is known of the agents: the store's rows with what only this server's memory knows laid over them (who is
-//! connected now, when it was heard last). Reads never load the whole fleet.
+//! Agent inventory: stored rows overlaid with live session state (connection status, last message time). Reads never
+//! load the whole fleet.
 
 pub(crate) mod alive;
 mod config;
@@ -20,7 +20,7 @@ use bytes::Bytes;
 use model::{RevisionId, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
-use store::{AgentQuery, AuditEntry, Forgotten, Store, StoreError};
+use store::{AgentQuery, AuditEntry, ForgetOutcome, Store, StoreError};
 
 pub(crate) use messages::messages;
 
@@ -28,10 +28,10 @@ use crate::configs::Configs;
 use crate::opamp::{Endpoint, scrub};
 use crate::peers::route;
 
-/// How long the end of a session may take to be written: the database may take no writes.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(3);
+/// Timeout for flushing session ends, since the database may not be accepting writes.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Reads the fleet.
+/// Read access to the agent inventory.
 #[derive(Debug, Clone)]
 pub(crate) struct Fleet {
     store: Store,
@@ -40,22 +40,20 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    /// The fleet of this store and these live agents.
     pub(crate) const fn new(store: Store, server: Server<Endpoint>, configs: Arc<Configs>) -> Self {
         Self { store, server, configs }
     }
 
-    /// A page of agents.
     pub(crate) async fn list(&self, query: AgentQuery) -> Result<api::agents::AgentPage, StoreError> {
         let page = self.store.list_agents(query).await?;
         let uids: Vec<_> = page.items.iter().map(|row| row.uid).collect();
-        let mut places = self.store.agent_places(uids.clone()).await?;
+        let mut places = self.store.agent_placements(uids.clone()).await?;
         let mut sessions = sessions::find(&self.server, uids).await;
         let plan = self.configs.plan();
         let summary = |mut row: model::AgentSummary| {
             summary::mask(&mut row, &plan);
             let (live, stored) = (sessions.remove(&row.uid), places.remove(&row.uid));
-            let config = config::of(&plan, row.uid, live.as_ref(), stored);
+            let config = config::current(&plan, row.uid, live.as_ref(), stored);
             AgentSummary { config, ..summary::summary(row, live.as_ref()) }
         };
         Ok(api::agents::AgentPage {
@@ -65,7 +63,8 @@ impl Fleet {
         })
     }
 
-    /// An agent's row. It may have been written before a value in it was stored as a secret.
+    /// Returns an agent's row with secrets masked. The row may have been written before one of its values became a
+    /// secret.
     pub(crate) async fn agent(&self, uid: InstanceUid) -> Result<Option<model::AgentDetail>, StoreError> {
         let Some(mut row) = self.store.get_agent(uid).await? else { return Ok(None) };
         let plan = self.configs.plan();
@@ -80,14 +79,13 @@ impl Fleet {
         Ok(Some(row))
     }
 
-    /// One agent in full.
     pub(crate) async fn detail(
         &self,
         uid: InstanceUid,
     ) -> Result<Option<api::agents::AgentDetail>, StoreError> {
         let Some(row) = self.agent(uid).await? else { return Ok(None) };
         let effective = row.parts.get(Part::EffectiveConfig).cloned();
-        let stored = self.store.agent_place(uid).await?;
+        let stored = self.store.agent_placement(uid).await?;
         let (live, plan) = (self.live(uid).await, self.configs.plan());
         let place = config::place(live.as_ref(), stored);
         let (offered, drift) = match place.revision {
@@ -96,11 +94,11 @@ impl Fleet {
             None => (None, None),
         };
         let mut detail = detail::detail(row, live.as_ref());
-        detail.summary.config = config::words(&plan, uid, place);
+        detail.summary.config = config::to_api(&plan, uid, place);
         Ok(Some(api::agents::AgentDetail { offered, drift, ..detail }))
     }
 
-    /// What an agent is given, and where what it runs differs from it.
+    /// Returns the configuration offered to an agent and the drift of its effective configuration.
     async fn offered(
         &self,
         id: RevisionId,
@@ -114,7 +112,7 @@ impl Fleet {
         Ok(tokio::task::spawn_blocking(compare).await.unwrap_or_default())
     }
 
-    /// The same for an agent that may have layers or variables.
+    /// Like `offered`, for an agent that may have layers or variables.
     async fn rendered(
         &self,
         uid: InstanceUid,
@@ -126,21 +124,26 @@ impl Fleet {
     }
 
     /// Forgets a disconnected agent.
-    pub(crate) async fn forget(&self, uid: InstanceUid, entry: AuditEntry) -> Result<Forgotten, StoreError> {
+    pub(crate) async fn forget(
+        &self,
+        uid: InstanceUid,
+        entry: AuditEntry,
+    ) -> Result<ForgetOutcome, StoreError> {
         if self.live(uid).await.is_some() {
-            return Ok(Forgotten::Connected);
+            return Ok(ForgetOutcome::Connected);
         }
         let mut outcome = self.store.forget_agent(uid, entry.clone()).await?;
-        if outcome == Forgotten::Connected && self.live(uid).await.is_none() && self.flush().await {
+        if outcome == ForgetOutcome::Connected && self.live(uid).await.is_none() && self.flush().await {
             outcome = self.store.forget_agent(uid, entry).await?;
         }
-        if outcome == Forgotten::Done {
-            forgotten(self.server.handler(), &[uid]).await;
+        if outcome == ForgetOutcome::Done {
+            evict(self.server.handler(), &[uid]).await;
         }
         Ok(outcome)
     }
 
-    /// Forgets those of these agents that disconnected before `before`, and returns them. Without an entry it only looks.
+    /// Removes the given agents that disconnected before `before` and returns them. Without an audit entry, this is a
+    /// dry run.
     pub(crate) async fn forget_all(
         &self,
         uids: &[InstanceUid],
@@ -149,25 +152,25 @@ impl Fleet {
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.flush().await;
         let mut all = Vec::new();
-        for chunk in uids.chunks(expiry::AT_ONCE as usize) {
+        for chunk in uids.chunks(expiry::BATCH_SIZE as usize) {
             let live = sessions::find(&self.server, chunk.to_vec()).await;
             let absent = chunk.iter().copied().filter(|uid| !live.contains_key(uid)).collect();
-            let gone = self.store.forget_agents(absent, before, entry.clone()).await?;
+            let removed = self.store.forget_agents(absent, before, entry.clone()).await?;
             if entry.is_some() {
-                forgotten(self.server.handler(), &gone).await;
+                evict(self.server.handler(), &removed).await;
             }
-            all.extend(gone);
+            all.extend(removed);
         }
         Ok(all)
     }
 
-    /// Has every server write the ends of sessions, which are written behind. `false` if that takes too long.
+    /// Makes every server flush session ends from its write-behind buffer. Returns `false` on timeout.
     async fn flush(&self) -> bool {
         let written = async {
-            self.server.handler().outgoing.flush().await;
-            self.server.handler().peers.ask::<()>(route::FLUSH, &()).await
+            self.server.handler().write_queue.flush().await;
+            self.server.handler().peers.call_reachable::<()>(route::FLUSH, &()).await
         };
-        tokio::time::timeout(WRITTEN_WITHIN, written).await.is_ok()
+        tokio::time::timeout(FLUSH_TIMEOUT, written).await.is_ok()
     }
 
     async fn live(&self, uid: InstanceUid) -> Option<sessions::Session> {
@@ -175,13 +178,13 @@ impl Fleet {
     }
 }
 
-/// Drops what memory holds of agents whose rows were removed.
-async fn forgotten(endpoint: &Endpoint, uids: &[InstanceUid]) {
-    let Endpoint { census, configs, hub, .. } = endpoint;
-    census.leave(uids.len() as u64);
+/// Drops the in-memory state of agents whose rows were removed.
+async fn evict(endpoint: &Endpoint, uids: &[InstanceUid]) {
+    let Endpoint { quota: census, configs, hub, .. } = endpoint;
+    census.release(uids.len() as u64);
     for uid in uids {
         if configs.plan().pinned(*uid).is_some() {
-            configs.forgotten(*uid).await;
+            configs.forget_pin(*uid).await;
         }
     }
     configs.forget_labels(uids).await;

@@ -1,4 +1,4 @@
-//! The alert conditions of agents. Agents with the same operator labels share an alert, because scopes select by those.
+//! Agent alert conditions. Agents with the same operator labels share an alert, because scopes select by those labels.
 
 use std::collections::HashSet;
 use std::error::Error;
@@ -8,7 +8,7 @@ use model::Labels;
 use model::alert::{Condition, Owner, Rule};
 use opamp_server::Server;
 use server_base::alerts::watch;
-use store::agents::Troubled;
+use store::agents::AlertGroup;
 use store::{Store, StoreError};
 
 use crate::opamp::Endpoint;
@@ -16,7 +16,7 @@ use crate::peers::{Uid, route, wrap};
 
 /// Own metrics are kept in memory, so a new leader waits this long for them before it resolves an alert.
 const METRICS_WARM_UP: Duration = Duration::from_mins(5);
-/// The most stalled agents that one server reports.
+/// Maximum number of stalled agents that one server reports.
 const MAX_STALLED: usize = 20_000;
 
 pub(crate) fn start(base: &server_base::Context, server: &Server<Endpoint>) {
@@ -26,13 +26,13 @@ pub(crate) fn start(base: &server_base::Context, server: &Server<Endpoint>) {
     watch(base, &[Rule::AgentsNotDelivering], move || not_delivering(store.clone(), server.clone(), started));
 }
 
-/// This server's agents that do not deliver.
+/// Returns this server's agents that are not delivering telemetry.
 pub(crate) fn stalled(server: &Server<Endpoint>) -> Vec<Uid> {
     wrap(server.handler().configs.telemetry.stalled(MAX_STALLED))
 }
 
 async fn unhealthy_or_gone(store: Store) -> Result<Vec<Condition>, StoreError> {
-    Ok(store.troubled_agents(None, open(&store).await?).await?.into_iter().map(condition).collect())
+    Ok(store.agent_alert_groups(None, open(&store).await?).await?.into_iter().map(condition).collect())
 }
 
 async fn not_delivering(
@@ -40,11 +40,11 @@ async fn not_delivering(
     server: Server<Endpoint>,
     started: Instant,
 ) -> Result<Vec<Condition>, Box<dyn Error + Send + Sync>> {
-    let remote: Vec<Vec<Uid>> = server.handler().peers.ask_all(route::STALLED, &()).await?;
+    let remote: Vec<Vec<Uid>> = server.handler().peers.call_all(route::STALLED, &()).await?;
     let local = tokio::task::spawn_blocking(move || stalled(&server)).await?;
     let uids: HashSet<_> = remote.into_iter().flatten().chain(local).map(|it| it.0).collect();
     let open = open(&store).await?;
-    let mut found = store.troubled_agents(Some(uids.into_iter().collect()), open.clone()).await?;
+    let mut found = store.agent_alert_groups(Some(uids.into_iter().collect()), open.clone()).await?;
     for key in
         open.into_iter().filter(|it| it.0 == Rule::AgentsNotDelivering && started.elapsed() < METRICS_WARM_UP)
     {
@@ -60,13 +60,13 @@ async fn open(store: &Store) -> Result<HashSet<(Rule, Labels)>, StoreError> {
     Ok(open.filter_map(|it| key(it.condition)).collect())
 }
 
-fn condition(((rule, labels), agents): ((Rule, Labels), Troubled)) -> Condition {
+fn condition(((rule, labels), agents): ((Rule, Labels), AlertGroup)) -> Condition {
     let pairs: Vec<_> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let (subject, with) = match pairs.join(",") {
         none if none.is_empty() => ("unlabelled".to_owned(), String::new()),
         labels => (labels.clone(), format!(" with {labels}")),
     };
-    let Troubled { count, examples, since } = agents;
+    let AlertGroup { count, examples, since } = agents;
     let state = match rule {
         Rule::AgentsGone => "gone",
         Rule::AgentsUnhealthy => "unhealthy",

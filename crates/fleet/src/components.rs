@@ -16,7 +16,7 @@ const MAX_HASH: usize = 128;
 const MAX_CACHED: usize = 1024 * 1024;
 const RETRY_SECONDS: [u64; 3] = [3, 60, 300];
 
-/// The hashes whose components are in the store. Clones share them.
+/// Set of component hashes cached in the store. Clones share the set.
 #[derive(Debug, Clone)]
 pub(crate) struct Components {
     store: Store,
@@ -60,7 +60,8 @@ impl Components {
     }
 }
 
-/// Asks again while `unanswered` is the agent's last report: a polling agent can lose the response with the request.
+/// Repeats the request while `unanswered` is the agent's last report, since a polling agent can lose the response that
+/// carried it.
 async fn repeat_request(agent: Weak<LiveAgent>, unanswered: Kept) {
     for seconds in RETRY_SECONDS {
         tokio::time::sleep(Duration::from_secs(seconds)).await;

@@ -1,13 +1,21 @@
-//! What agents are to run, and how they get it. `plan` is what operators want, held in memory as one value that is
-//! replaced whole; `decide` turns it into an offer for one live agent, by the pure rules of `model::assignment`;
-//! `rollouts` is the task that releases batches, pauses, and writes down what was decided; `change` is what
-//! operators do, `preview` what they ask before, `live` reaches the agents of an assignment. Files and texts are in
-//! the store, what the API says of them in `routes::config_json`.
-//! `secrets` holds the values that offers are filled with, `rejections` the offers that agents could not apply.
-//! `stack` holds an agent's layers, `compose` merges them and fills in its variables, and `render` shows the result.
-//! `guard` checks every offer, `baselines` keeps what a rollback restores, and `impact` previews what would be removed.
-//! The same engine rolls out packages (`catalogue`) and connection settings (`profile`), which `offers` delivers.
-//! An operator's change is durable before it is in the plan, and in the plan before an agent hears of it.
+//! Desired agent configuration and its delivery.
+//!
+//! - `plan`: operator intent, held in memory as one value that is replaced atomically.
+//! - `decide`: computes one live agent's offer, using the pure rules in `model::assignment`.
+//! - `rollouts`: the task that releases batches, pauses rollouts and persists placements.
+//! - `change`, `preview`: operator actions and their dry runs.
+//! - `live`: access to the connected agents of an assignment.
+//! - `secrets`: the values substituted into offers.
+//! - `rejections`: offers that agents failed to apply.
+//! - `stack`, `compose`, `render`: an agent's layers, their merge with variables, and the displayed result.
+//! - `guard`: the safety check on every offer.
+//! - `baselines`: what a rollback restores.
+//! - `impact`: previews what a change would remove.
+//!
+//! File contents are in the store, and their API representation is in `routes::config_json`. The same engine rolls out
+//! packages (`catalogue`) and connection settings (`profile`), which `offers` delivers.
+//!
+//! An operator's change is durable before it enters the plan, and in the plan before any agent receives it.
 
 mod baselines;
 mod candidate;
@@ -43,8 +51,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use model::assignment::rollout::Status;
-use model::assignment::{Damper, Standing};
-use model::{AssignmentId, ConfigState, Place, Slot};
+use model::assignment::{ApplyStatus, Damper};
+use model::{AssignmentId, ConfigPlacement, ConfigState, Slot};
 use opamp_proto::InstanceUid;
 use rejections::Rejections;
 use server_base::events::Hub;
@@ -56,29 +64,29 @@ pub(crate) use change::{ChangeError, NewRollout};
 pub(crate) use failures::{FailureGroup, Failures};
 pub(crate) use mirror::SyncReply;
 pub(crate) use offers::Offers;
-pub(crate) use placed::Placed;
-pub(crate) use plan::{Plan, checked};
+pub(crate) use placed::ConfigTracker;
+pub(crate) use plan::{Plan, to_config_files};
 pub(crate) use rollouts::{Prepare, Prepared, Rollouts};
 
 use crate::peers::{Notice, Peers};
 
-/// What is new about an agent, as it was when it said so: it may be gone when somebody looks.
+/// Snapshot of an agent's state at the time of a change. The agent may disconnect before it is processed.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
-struct News {
-    place: Place,
-    standing: Option<Standing>,
+struct AgentUpdate {
+    place: ConfigPlacement,
+    standing: Option<ApplyStatus>,
     healthy: Option<bool>,
     /// Whether it was healthy when its desired configuration last changed.
     was_healthy: bool,
-    /// Where it stood when it could not apply something. Boxed, since few agents fail and each has news.
-    fault: Option<Box<Place>>,
-    /// Whether it reported an effective configuration that was not compared yet.
+    /// The placement at the time of a failure. Boxed, since every agent has updates but few fail.
+    fault: Option<Box<ConfigPlacement>>,
+    /// Whether it reported an effective configuration that has not been checked for drift.
     reports_anew: bool,
-    /// Whether it reported progress, which extends its time to answer.
+    /// Whether it reported progress, which extends its response deadline.
     progressed: bool,
 }
 
-impl News {
+impl AgentUpdate {
     fn of(tracked: &offers::Tracked, healthy: Option<bool>, progressed: bool) -> Self {
         let offers::Tracked { place, standing, was_healthy, desired: _ } = tracked.clone();
         Self { place, standing, healthy, was_healthy, fault: None, reports_anew: false, progressed }
@@ -87,48 +95,47 @@ impl News {
     fn with_fault(self) -> Self {
         // The state of a base is that of the whole agent, which a layer may have failed.
         let is_at_fault =
-            self.place.state == ConfigState::Failed && self.standing != Some(Standing::Applying);
+            self.place.state == ConfigState::Failed && self.standing != Some(ApplyStatus::Applying);
         let fault = is_at_fault.then(|| Box::new(self.place.clone()));
         Self { fault, ..self }
     }
 }
 
-/// Adds news. A fault stays until somebody looks, whatever the agent says or does after it, and so does that it is to
-/// be compared.
-fn merge(all: &mut AllNews, key: (InstanceUid, Slot), mut news: News) {
+/// Merges an update. A fault and a pending drift check are kept until processed, regardless of later reports.
+fn merge(all: &mut AgentUpdates, key: (InstanceUid, Slot), mut update: AgentUpdate) {
     match all.entry(key) {
-        Entry::Vacant(free) => drop(free.insert(news)),
+        Entry::Vacant(vacant) => drop(vacant.insert(update)),
         Entry::Occupied(mut known) => {
             let earlier = known.get_mut();
-            news.fault = news.fault.or_else(|| earlier.fault.take());
-            news.reports_anew |= earlier.reports_anew;
-            news.progressed |= earlier.progressed;
-            *earlier = news;
+            update.fault = update.fault.or_else(|| earlier.fault.take());
+            update.reports_anew |= earlier.reports_anew;
+            update.progressed |= earlier.progressed;
+            *earlier = update;
         }
     }
 }
 
-/// The news of agents that have some.
-type AllNews = HashMap<(InstanceUid, Slot), News>;
+/// Pending updates by agent and slot.
+type AgentUpdates = HashMap<(InstanceUid, Slot), AgentUpdate>;
 
-/// What operators want agents to run.
+/// The desired configuration of all agents.
 #[derive(Debug)]
 pub(crate) struct Configs {
     store: Store,
     hub: Arc<Hub>,
     plan: RwLock<Arc<Plan>>,
-    /// One change at a time, an operator's or a rollout's: what is read is what is changed.
+    /// Serialises read-modify-write changes by operators and rollouts.
     changing: tokio::sync::Mutex<()>,
-    /// Agents about which something else was decided than before, or who said how they fare.
-    news: Mutex<AllNews>,
-    /// Agents whose own words changed what they are to run a short while ago.
+    /// Agents whose placement changed or that reported a new status.
+    updates: Mutex<AgentUpdates>,
+    /// Agents whose own reports recently changed their desired configuration.
     dampers: Mutex<HashMap<InstanceUid, Damper>>,
-    /// Who failed lately.
+    /// Recent failures.
     pub(crate) failures: Failures,
     rejections: Rejections,
     unsaved: Mutex<baselines::Unsaved>,
     offers: offers::Common,
-    /// What the rollouts under way last said about themselves.
+    /// Latest status of each active rollout.
     statuses: Mutex<HashMap<AssignmentId, Status>>,
     pub(crate) telemetry: crate::telemetry::Telemetry,
     wake: Notify,
@@ -141,7 +148,7 @@ pub(crate) struct Configs {
 }
 
 impl Configs {
-    /// Reads what operators want.
+    /// Loads the plan and rejections from the store.
     pub(crate) async fn load(
         store: Store,
         sealer: Sealer,
@@ -156,7 +163,7 @@ impl Configs {
             hub,
             plan: RwLock::new(Arc::new(plan)),
             changing: tokio::sync::Mutex::default(),
-            news: Mutex::default(),
+            updates: Mutex::default(),
             dampers: Mutex::default(),
             failures: Failures::default(),
             rejections,
@@ -173,7 +180,7 @@ impl Configs {
         })
     }
 
-    /// What operators want now.
+    /// Returns the current plan.
     pub(crate) fn plan(&self) -> Arc<Plan> {
         self.plan.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -214,7 +221,7 @@ impl Configs {
         self.wake.notify_one();
     }
 
-    /// From now on they want this.
+    /// Installs a new plan and notifies the other servers.
     fn set_plan(&self, plan: Plan) {
         self.install_plan(plan);
         self.peers.publish(Notice::Plan);
@@ -225,15 +232,15 @@ impl Configs {
         self.wake.notify_one();
     }
 
-    fn news(&self) -> MutexGuard<'_, AllNews> {
-        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    fn updates(&self) -> MutexGuard<'_, AgentUpdates> {
+        self.updates.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what is new about an agent.
-    fn note(&self, key: (InstanceUid, Slot), news: News) {
-        let news = news.with_fault();
-        self.relay(key, &news);
-        merge(&mut self.news(), key, news);
+    /// Queues an agent update for the rollout task.
+    fn record_update(&self, key: (InstanceUid, Slot), update: AgentUpdate) {
+        let update = update.with_fault();
+        self.relay(key, &update);
+        merge(&mut self.updates(), key, update);
         self.wake.notify_one();
     }
 }

@@ -8,7 +8,7 @@ mod validate;
 use agent_config::{ConfigFile, ConfigFiles};
 use api::connections::ConnectionSettings;
 use server_base::http::problem::ApiError;
-use store::{AuditEntry, NewRevision, Seen, StoredFile};
+use store::{AuditEntry, NewRevision, RevisionBase, StoredFile};
 
 use crate::context::Context;
 
@@ -20,14 +20,14 @@ async fn save(
     entry: AuditEntry,
 ) -> Result<(), ApiError> {
     let _change = context.configs.begin_change().await;
-    let slot = validate::written(settings)?;
+    let slot = validate::check_stored(settings)?;
     let body = serde_json::to_string_pretty(settings).map_err(|error| ApiError::internal(&error))?;
     let (name, content_type) = ("settings.json", "application/json".to_owned());
     let files = ConfigFiles::try_new([ConfigFile::new(name, Some(content_type.clone()), body.clone())]);
     let files = files.map_err(|error| ApiError::unprocessable(None, error.to_string()))?;
     let rendered = context.configs.plan().secrets.render(&files);
     for file in rendered.map_err(|problem| ApiError::unprocessable(None, problem.message))?.iter() {
-        validate::rendered(&parse(file.body.as_bytes())?)?;
+        validate::check_rendered(&parse(file.body.as_bytes())?)?;
     }
     let revision = NewRevision {
         author: entry.actor.name.clone(),
@@ -44,7 +44,7 @@ async fn save(
                 .await?,
         ),
         Some(known) if known.slot == slot => {
-            drop(context.store.add_revision(resource, Seen::default(), revision, entry).await?)
+            drop(context.store.add_revision(resource, RevisionBase::default(), revision, entry).await?)
         }
         Some(known) => {
             let (old, new) = (known.slot.kind(), slot.kind());

@@ -1,10 +1,10 @@
-//! The state that fleet routes work with.
+//! Shared state of the fleet routes.
 
 use std::ops::Deref;
 use std::sync::Arc;
 
 use agent_config::redact::{names, redact_message};
-use model::selector::Test;
+use model::selector::Predicate;
 use model::{Role, Selector};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
@@ -17,7 +17,7 @@ use crate::configs::Configs;
 use crate::enrolment::Credentials;
 use crate::opamp::Endpoint;
 
-/// The server's shared context, which it dereferences to, and the fleet state. Clones are cheap.
+/// Fleet state. Dereferences to the server's shared context. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Context {
     pub(crate) base: server_base::Context,
@@ -50,10 +50,10 @@ pub(crate) fn instance_uid(text: &str) -> Result<InstanceUid, ApiError> {
 /// Refuses a viewer's selector that compares an attribute with a value that would be masked: a match confirms it.
 pub(crate) fn check_selector(caller: &Caller, selector: &Selector) -> Result<(), ApiError> {
     for requirement in selector.requirements().iter().filter(|_| caller.role() < Role::Operator) {
-        let values = match requirement.test() {
-            Test::Is(value) | Test::IsNot(value) => std::slice::from_ref(value),
-            Test::In(values) | Test::NotIn(values) => values,
-            Test::Exists | Test::Missing => continue,
+        let values = match requirement.predicate() {
+            Predicate::Is(value) | Predicate::IsNot(value) => std::slice::from_ref(value),
+            Predicate::In(values) | Predicate::NotIn(values) => values,
+            Predicate::Exists | Predicate::Missing => continue,
         };
         let key = requirement.key();
         // In a list of arguments, a flag masks the item after it.

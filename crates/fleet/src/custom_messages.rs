@@ -1,5 +1,5 @@
 //! Custom messages. The server relays them between agents and the API without interpreting them, and keeps the most
-//! recent ones in memory, in order. Only the capabilities of our own supervisor end here.
+//! recent ones in memory, in order. It handles only the capabilities of Muster's own supervisor itself.
 
 mod requests;
 pub(crate) mod routes;
@@ -19,7 +19,7 @@ use server_base::{clock, lock};
 
 use crate::opamp::LiveAgent;
 
-/// The longest capability or type, in bytes.
+/// Maximum length of a capability or type, in bytes.
 const MAX_NAME: usize = 256;
 const MAX_CAPABILITIES: usize = 64;
 const AGENT_MESSAGES: usize = 100;
@@ -27,19 +27,19 @@ const AGENT_BYTES: usize = 1024 * 1024;
 const TOTAL_BYTES: usize = 32 * 1024 * 1024;
 
 #[derive(Debug, Clone)]
-struct Logged {
+struct LogEntry {
     sequence: u64,
     at: UnixMillis,
     direction: Direction,
     capability: String,
     kind: String,
     size: usize,
-    /// `None`: too large to keep.
+    /// `None` if too large to store.
     data: Option<Bytes>,
 }
 
-impl Logged {
-    /// Its payload, and an allowance for names and bookkeeping.
+impl LogEntry {
+    /// Returns the payload size plus an allowance for names and bookkeeping.
     fn weight(&self) -> usize {
         1024 + self.data.as_ref().map_or(0, Bytes::len)
     }
@@ -49,23 +49,24 @@ impl Logged {
 struct Log {
     sequence: u64,
     bytes: usize,
-    by_agent: HashMap<InstanceUid, VecDeque<Logged>>,
+    by_agent: HashMap<InstanceUid, VecDeque<LogEntry>>,
     by_age: BTreeMap<u64, InstanceUid>,
 }
 
 impl Log {
-    fn push(&mut self, uid: InstanceUid, direction: Direction, message: wire::CustomMessage) -> Logged {
+    fn push(&mut self, uid: InstanceUid, direction: Direction, message: wire::CustomMessage) -> LogEntry {
         let wire::CustomMessage { capability, r#type: kind, data } = message;
         let (at, size) = (clock::now(), data.len());
         // Derived from the clock, so that a reader's position stays valid when the server restarts.
         self.sequence = (self.sequence + 1).max(at.0.unsigned_abs() * 1000);
         let data = (size <= MAX_CUSTOM_DATA).then_some(data);
-        let logged = Logged { sequence: self.sequence, at, direction, capability, kind, size, data };
-        self.bytes += logged.weight();
-        self.by_age.insert(logged.sequence, uid);
-        self.by_agent.entry(uid).or_default().push_back(logged.clone());
-        let is_over = |kept: &VecDeque<Logged>| {
-            kept.len() > AGENT_MESSAGES || kept.iter().map(Logged::weight).sum::<usize>() > AGENT_BYTES
+        let entry = LogEntry { sequence: self.sequence, at, direction, capability, kind, size, data };
+        self.bytes += entry.weight();
+        self.by_age.insert(entry.sequence, uid);
+        self.by_agent.entry(uid).or_default().push_back(entry.clone());
+        let is_over = |entries: &VecDeque<LogEntry>| {
+            entries.len() > AGENT_MESSAGES
+                || entries.iter().map(LogEntry::weight).sum::<usize>() > AGENT_BYTES
         };
         while self.by_agent.get(&uid).is_some_and(is_over) {
             self.evict(uid);
@@ -75,17 +76,17 @@ impl Log {
         {
             self.evict(oldest);
         }
-        logged
+        entry
     }
 
     /// Drops an agent's oldest message.
     fn evict(&mut self, uid: InstanceUid) {
-        let Some(kept) = self.by_agent.get_mut(&uid) else { return };
-        if let Some(oldest) = kept.pop_front() {
+        let Some(entries) = self.by_agent.get_mut(&uid) else { return };
+        if let Some(oldest) = entries.pop_front() {
             self.bytes -= oldest.weight();
             self.by_age.remove(&oldest.sequence);
         }
-        if kept.is_empty() {
+        if entries.is_empty() {
             self.by_agent.remove(&uid);
         }
     }
@@ -99,10 +100,10 @@ pub(crate) struct CustomMessages {
 }
 
 impl CustomMessages {
-    /// Keeps a message from an approved agent.
+    /// Handles a message from an agent. Only messages from approved agents are logged.
     pub(crate) fn received(&self, agent: &LiveAgent, message: wire::CustomMessage) {
         if matches!(message.capability.as_str(), VALIDATE_CAPABILITY | OUTPUT_CAPABILITY) {
-            self.responded(agent, message);
+            self.handle_response(agent, message);
         } else if agent.data().is_approved() && message.capability.len().max(message.r#type.len()) <= MAX_NAME
         {
             lock(&self.log).push(agent.instance_uid(), Direction::FromAgent, message);
@@ -110,13 +111,13 @@ impl CustomMessages {
     }
 
     /// Queues a message under the log's lock, so that no reply is logged before it.
-    fn send(&self, agent: &LiveAgent, message: wire::CustomMessage) -> Result<Logged, SendError> {
+    fn send(&self, agent: &LiveAgent, message: wire::CustomMessage) -> Result<LogEntry, SendError> {
         let mut log = lock(&self.log);
         agent.send_custom_message(&message)?;
         Ok(log.push(agent.instance_uid(), Direction::ToAgent, message))
     }
 
-    fn after(&self, uid: InstanceUid, sequence: u64) -> Vec<Logged> {
+    fn after(&self, uid: InstanceUid, sequence: u64) -> Vec<LogEntry> {
         let log = lock(&self.log);
         log.by_agent.get(&uid).into_iter().flatten().filter(|one| one.sequence > sequence).cloned().collect()
     }

@@ -14,8 +14,9 @@ use crate::peers::Notice;
 
 pub(crate) use credentials::Credentials;
 
-/// Rereads the tokens, and ends the sessions of those that another server revoked. Memory changes only after a commit,
-/// so what it held before the read and the store lacks was lost in a database failover: such a token is revoked.
+/// Reloads the tokens and ends the sessions of those that another server revoked. Memory is updated only after a
+/// commit, so anything held before the read but missing from the store was lost in a database failover. Such a token is
+/// revoked.
 pub(crate) async fn reload(server: &Server<Endpoint>) -> Result<(), StoreError> {
     let Endpoint { store, credentials, peers, .. } = server.handler();
     let mut known = credentials.snapshot();
@@ -40,8 +41,8 @@ pub(crate) async fn reload(server: &Server<Endpoint>) -> Result<(), StoreError> 
     Ok(())
 }
 
-/// Closes the WebSockets with 1008: all agents of a connection came with the same token. A polling agent has no
-/// connection: its session ends, and its next request is answered with 401 (REVOKE-3).
+/// Ends a token's sessions. WebSockets are closed with 1008, since all agents on a connection share its token. A
+/// polling agent's session ends, and its next request gets 401 (REVOKE-3).
 fn end_sessions(server: &Server<Endpoint>, id: CredentialId) {
     server.agents().for_each(|agent| {
         if agent.principal().credential.id == id {

@@ -11,14 +11,13 @@ use store::EnrolOutcome;
 
 use crate::Runtime;
 
-/// Upper bounds of the classes in which times are counted, in seconds: a commit takes milliseconds, a disk in trouble
-/// seconds.
-const TIMES: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 2.0, 10.0];
+/// Histogram bucket bounds, in seconds. A commit takes milliseconds, or seconds on a failing disk.
+const DURATION_BUCKETS: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 2.0, 10.0];
 
-/// What became of enrolments, by the word that the page has for it.
+/// Label values for enrolment outcomes.
 pub const OUTCOMES: [&str; 4] = ["enrolled", "known", "rebound", "refused"];
 
-/// Counters of the control plane. Those of messages are the OpAMP server's own.
+/// Control plane counters. Message counters belong to the OpAMP server.
 #[derive(Debug)]
 pub struct Counters {
     /// Enrolments, in the order of [`OUTCOMES`].
@@ -33,28 +32,28 @@ impl Default for Counters {
     fn default() -> Self {
         Self {
             enrolments: Default::default(),
-            batch: Histogram::new(TIMES),
-            enrolment: Histogram::new(TIMES),
+            batch: Histogram::new(DURATION_BUCKETS),
+            enrolment: Histogram::new(DURATION_BUCKETS),
         }
     }
 }
 
 impl Counters {
-    /// An agent asked to be let in, and the store took this long.
-    pub(crate) fn enrolled(&self, outcome: EnrolOutcome, took: Duration) {
-        let place = match outcome {
+    /// Records an enrolment attempt and its store latency.
+    pub(crate) fn record_enrolment(&self, outcome: EnrolOutcome, duration: Duration) {
+        let index = match outcome {
             EnrolOutcome::Enrolled => 0,
             EnrolOutcome::Known => 1,
             EnrolOutcome::Rebound { .. } => 2,
             _ => 3,
         };
-        self.enrolments[place].fetch_add(1, Ordering::Relaxed);
-        self.enrolment.observe(took.as_secs_f64());
+        self.enrolments[index].fetch_add(1, Ordering::Relaxed);
+        self.enrolment.observe(duration.as_secs_f64());
     }
 
-    /// A batch of changes was written.
-    pub(crate) fn written(&self, took: Duration) {
-        self.batch.observe(took.as_secs_f64());
+    /// Records the duration of a write-behind commit.
+    pub(crate) fn record_batch(&self, duration: Duration) {
+        self.batch.observe(duration.as_secs_f64());
     }
 }
 
@@ -95,12 +94,12 @@ impl Metrics {
 
     /// The size in bytes and the age of the reports that are not stored yet.
     pub fn write_backlog(&self) -> (u64, Duration) {
-        let outgoing = &self.0.server.handler().outgoing;
+        let outgoing = &self.0.server.handler().write_queue;
         (outgoing.waiting_bytes() as u64, outgoing.waiting_for(clock::now()))
     }
 
     /// Whether the last attempt to store reports failed.
     pub fn writes_failing(&self) -> bool {
-        self.0.server.handler().outgoing.is_failing()
+        self.0.server.handler().write_queue.is_failing()
     }
 }

@@ -1,5 +1,5 @@
-//! Agents come in: who they are, whether they may stay, and what becomes of what they report. The protocol itself
-//! is `opamp-server`'s; reading the fleet is `agents`'.
+//! The OpAMP handler: authenticates and admits agents and persists their reports. `opamp-server` implements the
+//! protocol, and `agents` reads the fleet.
 
 mod endpoint;
 mod origin;
@@ -10,8 +10,8 @@ mod state;
 mod watched;
 mod write_behind;
 
-pub(crate) use endpoint::{Census, Endpoint, LiveAgent, transport_of};
+pub(crate) use endpoint::{AgentQuota, Endpoint, LiveAgent, transport_of};
 
 pub(crate) use origin::{OfferedCredential, Origin};
-pub(crate) use watched::{Look, Passed, Watched};
+pub(crate) use watched::{CaptureSnapshot, CapturedMessage, MessageCaptures};
 pub(crate) use write_behind::{WriteBehind, end_session};

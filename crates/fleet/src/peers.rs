@@ -1,6 +1,6 @@
-//! What this server tells and asks the other servers of its cluster. Changes are broadcast as notices through the
-//! database's outbox; questions about live sessions are direct calls. [`crate::cluster`] is the receiving side.
-//! On SQLite there are no peers, and all of this does nothing.
+//! Outgoing communication with the other servers of a cluster. Changes are broadcast as notices through the database's
+//! outbox. Queries about live sessions are direct calls. `crate::cluster` is the receiving side. On SQLite there are no
+//! peers, so all of this is a no-op.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -35,11 +35,11 @@ pub(crate) mod route {
     pub(crate) const VALIDATE: &str = "/validate";
 }
 
-/// How long a call may take. A peer may have to apply a new plan to all its agents first.
+/// Timeout for a peer call. A peer may first have to apply a new plan to all its agents.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
-/// The same for a call whose failure only delays an effect or leaves out a detail.
+/// Timeout for a call whose failure only delays an effect or omits a detail.
 pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// An instance_uid in JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,19 +74,19 @@ pub(crate) enum Notice {
     Plan,
     /// These agents got labels from their enrolment token.
     Labels(Vec<Uid>),
-    /// These agents' failures no longer count.
+    /// These agents' failures were cleared.
     Retry(Slot, Vec<Uid>),
     Rejections(Vec<(Uid, Option<Rejected>)>),
     /// An enrolment token was created or revoked.
     Tokens,
     /// The trust policy or the client CAs changed.
     TrustSettings,
-    /// An operator decided about agents, each with whether that refused its CSR.
+    /// An operator's trust decision. Each agent is paired with whether its CSR was rejected.
     Decision {
         agents: Vec<(Uid, bool)>,
         revokes: bool,
     },
-    /// An agent with its own credential was told to take another instance_uid.
+    /// An agent with its own credential was assigned another instance_uid.
     Renamed(Uid, Uid),
     /// Agents have connected to another server, each with the server epoch and session that they left.
     Moved(Vec<(Uid, u64, u64)>),
@@ -103,13 +103,13 @@ pub(crate) struct Peers {
     published: AtomicU64,
     /// Keeps notices in order.
     flushing: tokio::sync::Mutex<()>,
-    /// Asks for this server's caches to be reloaded, after a write whose outcome is unknown.
-    pub(crate) doubt: Notify,
+    /// Requests a reload of this server's caches, after a write whose outcome is unknown.
+    pub(crate) reload_requested: Notify,
 }
 
 impl Peers {
     pub(crate) fn new(cluster: Arc<Cluster>, store: Store) -> Self {
-        let (queued, doubt) = (Notify::new(), Notify::new());
+        let (queued, reload_requested) = (Notify::new(), Notify::new());
         Self {
             cluster,
             store,
@@ -117,7 +117,7 @@ impl Peers {
             queued,
             published: AtomicU64::new(0),
             flushing: tokio::sync::Mutex::default(),
-            doubt,
+            reload_requested,
         }
     }
 
@@ -140,7 +140,7 @@ impl Peers {
     /// Stores the queued notices in one transaction. After an error they are queued again.
     pub(crate) async fn flush(self: &Arc<Self>) -> Result<(), StoreError> {
         let this = self.clone();
-        // A task of its own, so that a cancelled caller loses no notice.
+        // Spawned, so that a cancelled caller loses no notice.
         let flush = tokio::spawn(async move {
             let _flushing = this.flushing.lock().await;
             let notices = std::mem::take(&mut *lock(&this.queue));
@@ -158,7 +158,7 @@ impl Peers {
         loop {
             self.queued.notified().await;
             while self.flush().await.is_err() {
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -166,30 +166,35 @@ impl Peers {
     /// Waits until every reachable server has applied the notices so far.
     pub(crate) async fn settle(self: &Arc<Self>) {
         if !self.cluster.peers().is_empty() && self.flush().await.is_ok() {
-            self.ask::<()>(route::CATCH_UP, &()).await;
+            self.call_reachable::<()>(route::CATCH_UP, &()).await;
         }
     }
 
-    /// The answers of the servers that are reachable.
-    pub(crate) async fn ask<R: DeserializeOwned>(
+    /// Calls every peer and returns the responses of those that are reachable.
+    pub(crate) async fn call_reachable<R: DeserializeOwned>(
         &self,
         path: &str,
         argument: &(impl Serialize + Sync),
     ) -> Vec<R> {
-        let answers = self.cluster.call_all(path, argument, SHORT_TIMEOUT).await.into_iter();
-        answers
-            .filter_map(|(_, answer)| {
-                answer.inspect_err(|error| tracing::debug!(%error, path, "a peer did not answer")).ok()
+        let responses = self.cluster.call_all(path, argument, SHORT_TIMEOUT).await.into_iter();
+        responses
+            .filter_map(|(_, response)| {
+                response.inspect_err(|error| tracing::debug!(%error, path, "a peer did not answer")).ok()
             })
             .collect()
     }
 
-    /// The answers of all other servers.
-    pub(crate) async fn ask_all<R: DeserializeOwned>(
+    /// Calls every peer, and fails if any does not respond.
+    pub(crate) async fn call_all<R: DeserializeOwned>(
         &self,
         path: &str,
         argument: &(impl Serialize + Sync),
     ) -> Result<Vec<R>, PeerError> {
-        self.cluster.call_all(path, argument, TIMEOUT).await.into_iter().map(|(_, answer)| answer).collect()
+        self.cluster
+            .call_all(path, argument, TIMEOUT)
+            .await
+            .into_iter()
+            .map(|(_, response)| response)
+            .collect()
     }
 }

@@ -19,7 +19,7 @@ use crate::peers::{TIMEOUT, Uid, route, wrap};
 const PERIOD: Duration = Duration::from_millis(500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Records a restart and then sends the commands; its id.
+/// Records a restart, sends the commands and returns the restart's ID.
 async fn begin(
     server: &Server<Endpoint>,
     uids: Vec<InstanceUid>,
@@ -47,9 +47,9 @@ async fn begin(
     let states: Vec<_> = uids.iter().map(|Uid(uid)| (*uid, state(uid))).collect();
     let live = wrap(states.iter().filter(|(_, state)| *state == REQUESTED).map(|(uid, _)| *uid));
     let id = endpoint.store.begin_restart(states, clock::now().after(timeout), entry).await?;
-    endpoint.restart_begun.notify_one();
+    endpoint.restart_started.notify_one();
     send(server, live.clone());
-    endpoint.peers.ask::<()>(route::RESTART, &live).await;
+    endpoint.peers.call_reachable::<()>(route::RESTART, &live).await;
     Ok(id)
 }
 
@@ -61,10 +61,10 @@ pub(crate) enum Readiness {
     Ready,
 }
 
-/// The readiness of those agents that are on this server.
+/// Returns the readiness of the given agents that are on this server.
 pub(crate) async fn states(server: &Server<Endpoint>, uids: Vec<Uid>) -> Vec<(Uid, Readiness)> {
     // The start times to compare with must be stored first.
-    let _ = tokio::time::timeout(FLUSH_TIMEOUT, server.handler().outgoing.flush()).await;
+    let _ = tokio::time::timeout(FLUSH_TIMEOUT, server.handler().write_queue.flush()).await;
     let state =
         |agent: &LiveAgent| match agent.read(|session| session.capabilities().has(AcceptsRestartCommand)) {
             _ if !agent.data().is_approved() => Readiness::Unapproved,
@@ -86,7 +86,7 @@ pub(crate) async fn run(server: Server<Endpoint>) {
     let endpoint = server.handler();
     loop {
         match endpoint.store.settle_restarts(clock::now()).await {
-            Ok(0) => endpoint.restart_begun.notified().await,
+            Ok(0) => endpoint.restart_started.notified().await,
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "cannot record restart outcomes; retrying"),
         }

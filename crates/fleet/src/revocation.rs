@@ -1,5 +1,5 @@
-//! Which credentials for other destinations a revoked agent keeps (REVOKE-5). Only those destinations can revoke them, so
-//! the audit entry and the event name each one and its secrets, and never a value.
+//! Finds the third-party credentials that a revoked agent still holds (REVOKE-5). Only their destinations can revoke
+//! them, so the audit entry and the event name each destination and its secrets, but never a value.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use store::webhooks::{Event, EventKind};
 use store::{AuditEntry, Store, StoreError, StoredFile};
 
-/// Top-level keys whose entries are destinations of their own.
+/// Top-level keys whose entries are separate destinations.
 const GROUPS: [&str; 6] =
     ["other_connections", "exporters", "extensions", "receivers", "processors", "connectors"];
 
@@ -20,11 +20,11 @@ const GROUPS: [&str; 6] =
 pub(crate) struct Destination {
     /// The configuration or connection profile.
     resource: String,
-    /// The part, such as `own_metrics` or `exporters.otlp`, or the file if it is no YAML map.
+    /// The part, such as `own_metrics` or `exporters.otlp`, or the file name if it is not a YAML map.
     name: String,
     /// Host and port of its endpoint.
     host: Option<String>,
-    /// Empty if its credentials are written in the revision.
+    /// Empty if its credentials are inline in the revision.
     secrets: BTreeSet<String>,
 }
 
@@ -51,15 +51,16 @@ impl Finder {
     }
 }
 
-/// Adds the destinations to a revocation's audit entry, and an event with `data` that begins with `sentence`.
+/// Adds the destinations to a revocation's audit entry, and attaches an event with `data` whose text starts with
+/// `sentence`.
 pub(crate) fn announce(
     mut entry: AuditEntry,
     (kind, sentence, mut data): (EventKind, String, Value),
     destinations: &BTreeSet<Destination>,
 ) -> AuditEntry {
-    let shown =
+    let display_name =
         |it: &Destination| it.host.clone().unwrap_or_else(|| format!("{} of {}", it.name, it.resource));
-    let names = Vec::from_iter(destinations.iter().map(shown).collect::<BTreeSet<_>>()).join(", ");
+    let names = Vec::from_iter(destinations.iter().map(display_name).collect::<BTreeSet<_>>()).join(", ");
     let text =
         if names.is_empty() { sentence } else { format!("{sentence} Rotate the credentials for {names}.") };
     data["destinations"] = json!(destinations);
@@ -89,7 +90,7 @@ fn of_files(resource: &str, files: &[StoredFile]) -> Vec<Destination> {
             let (host, text, has_headers) = parts.entry(name).or_default();
             *host = node.get("endpoint").and_then(|it| host_of(it)).or(host.take());
             text.push_str(&yaml::print(&yaml::map([(key.as_str(), node.clone())])).unwrap_or_default());
-            *has_headers |= node.get("headers").is_some_and(|it| !it.is_nothing());
+            *has_headers |= node.get("headers").is_some_and(|it| !it.is_null_or_empty());
         }
     }
     let found = parts.into_iter().filter_map(|(name, (host, text, has_headers))| {
@@ -101,7 +102,7 @@ fn of_files(resource: &str, files: &[StoredFile]) -> Vec<Destination> {
     found.collect()
 }
 
-/// Any other part of a URL can be a credential.
+/// Returns only the host and port, since any other part of a URL can be a credential.
 fn host_of(endpoint: &Node) -> Option<String> {
     let text = endpoint.text()?;
     let rest = text.split_once("://").map_or(text, |(_, rest)| rest);

@@ -29,17 +29,17 @@ use crate::components::Components;
 use crate::configs::{Configs, Rollouts};
 use crate::enrolment::Credentials;
 use crate::metrics::Metrics;
-use crate::opamp::{Census, Endpoint, Watched, WriteBehind};
+use crate::opamp::{AgentQuota, Endpoint, MessageCaptures, WriteBehind};
 use crate::peers::Peers;
 use crate::trust::{self, Trust};
 
 /// The path of the OpAMP endpoint (MODEL-7).
 pub const OPAMP_PATH: &str = "/v1/opamp";
 
-/// How long agents may take to close at shutdown; the whole stop is bounded by ten seconds.
-const CLOSE_AGENTS: Duration = Duration::from_secs(4);
+/// Timeout for agents to close at shutdown. The whole shutdown is limited to ten seconds.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The server's settings that concern the fleet.
+/// Fleet settings.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// Whether the OpAMP listener itself uses TLS.
@@ -73,7 +73,7 @@ pub struct Runtime {
     pub(crate) store: Store,
     pub(crate) server: Server<Endpoint>,
     pub(crate) credentials: Arc<Credentials>,
-    pub(crate) census: Arc<Census>,
+    pub(crate) quota: Arc<AgentQuota>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) configs: Arc<Configs>,
 }
@@ -94,26 +94,26 @@ impl Runtime {
             credentials.add(hash, &credential);
         }
         let counts = store.agent_counts().await?;
-        let census = Arc::new(Census::new(counts.total + counts.replaced, settings.max_agents));
+        let quota = Arc::new(AgentQuota::new(counts.total + counts.replaced, settings.max_agents));
         let trust = Trust::load(store.clone(), sealer.clone(), settings.terminates_tls).await?;
         let configs =
             Arc::new(Configs::load(store.clone(), sealer, hub.clone(), peers.clone(), &settings).await?);
         let endpoint = Endpoint {
             store: store.clone(),
             credentials: credentials.clone(),
-            outgoing: Arc::default(),
+            write_queue: Arc::default(),
             hub: hub.clone(),
             configs: configs.clone(),
-            census: census.clone(),
+            quota: quota.clone(),
             counters: Arc::default(),
             proxies: settings.trusted_proxies.clone(),
             epoch: store.server_epoch(),
             sessions: AtomicU64::new(0),
-            watched: Watched::default(),
+            captures: MessageCaptures::default(),
             trust,
             components: Components::load(store.clone()).await?,
             custom_messages: Default::default(),
-            restart_begun: Default::default(),
+            restart_started: Default::default(),
             peers,
             cursor,
         };
@@ -123,7 +123,7 @@ impl Runtime {
         server.admission().set_limit(settings.max_admissions);
         crate::packages::download::mount(&server, configs.clone(), settings.blobs.clone());
         crate::configs::own_metrics::mount(&server);
-        Ok(Self { settings, store, server, credentials, census, hub, configs })
+        Ok(Self { settings, store, server, credentials, quota, hub, configs })
     }
 
     /// The state for the routes of [`crate::api`].
@@ -145,7 +145,7 @@ impl Runtime {
         sockets: Vec<std::net::TcpListener>,
     ) -> io::Result<Serving> {
         let tls = base.certificates.as_ref().map(|source| self.tls(source)).transpose()?;
-        let (end, ending) = watch::channel(false);
+        let (shutdown_tx, shutdown_rx) = watch::channel(false);
         let mut threads = Vec::new();
         for (number, socket) in sockets.into_iter().enumerate() {
             let server = self.server.clone();
@@ -154,7 +154,7 @@ impl Runtime {
                 server: self.server.clone(),
                 tls: tls.clone(),
                 stopping: base.stopping.clone(),
-                ending: ending.clone(),
+                shutdown_rx: shutdown_rx.clone(),
             };
             let body = move || runtime.block_on(agents.run(socket));
             threads.push(std::thread::Builder::new().name(format!("agents-{number}")).spawn(body)?);
@@ -162,13 +162,18 @@ impl Runtime {
         let writer = WriteBehind {
             store: self.store.clone(),
             server: self.server.clone(),
-            outgoing: self.server.handler().outgoing.clone(),
+            write_queue: self.server.handler().write_queue.clone(),
             hub: self.hub.clone(),
             interval: self.settings.write_behind,
-            kept: Vec::new(),
+            backlog: Vec::new(),
         };
         self.start_tasks(base);
-        Ok(Serving { server: self.server.clone(), end, writer: tokio::spawn(writer.run(ending)), threads })
+        Ok(Serving {
+            server: self.server.clone(),
+            shutdown_tx,
+            writer: tokio::spawn(writer.run(shutdown_rx)),
+            threads,
+        })
     }
 
     /// Rereads everything that an earlier leader may have changed. Call it before [`Self::lead`].
@@ -208,11 +213,11 @@ impl Runtime {
 
     /// Rereads the cached state on all servers, after a write whose outcome is unknown.
     pub fn invalidate(&self) {
-        self.server.handler().peers.doubt.notify_one();
+        self.server.handler().peers.reload_requested.notify_one();
     }
 
     /// The server that holds an agent's session, if any.
-    pub async fn holder(&self, uid: &str) -> Option<Member> {
+    pub async fn session_owner(&self, uid: &str) -> Option<Member> {
         let (uid, cluster) = (uid.parse().ok()?, &self.server.handler().peers.cluster);
         let epoch = self.store.agent_owners(vec![uid]).await.ok()?.pop()??;
         cluster.members().into_iter().find(|member| member.epoch == epoch)
@@ -221,7 +226,8 @@ impl Runtime {
     fn tls(&self, source: &server_base::ca::CertificateSource) -> io::Result<TlsSource> {
         let mut plain = source.server_config(&[b"http/1.1"]).map_err(io::Error::other)?;
         let mut mutual = source.mutual_config(&[b"http/1.1"]).map_err(io::Error::other)?;
-        // Agents reconnect when this process has ended, and its 256 cached sessions with it.
+        // Session tickets are useless: agents reconnect after this process has exited, and its 256 cached sessions are
+        // lost with it.
         for config in [&mut plain, &mut mutual] {
             Arc::make_mut(config).send_tls13_tickets = 0;
         }
@@ -248,7 +254,7 @@ impl Runtime {
 #[derive(Debug)]
 pub struct Serving {
     server: Server<Endpoint>,
-    end: watch::Sender<bool>,
+    shutdown_tx: watch::Sender<bool>,
     writer: tokio::task::JoinHandle<()>,
     threads: Vec<std::thread::JoinHandle<()>>,
 }
@@ -263,24 +269,24 @@ impl Serving {
 
     /// Asks connected agents to reconnect later, and waits briefly for them to close.
     pub async fn close_connections(&self) {
-        self.server.close(CLOSE_AGENTS).await;
+        self.server.close(CLOSE_TIMEOUT).await;
     }
 
     /// Stores the pending reports and ends the threads.
     pub async fn finish(self) {
-        self.end.send_replace(true);
+        self.shutdown_tx.send_replace(true);
         let _ = self.writer.await;
         let join = move || self.threads.into_iter().for_each(|thread| drop(thread.join()));
         let _ = tokio::task::spawn_blocking(join).await;
     }
 }
 
-/// What a thread that serves agents has.
+/// State of a thread that serves agents.
 struct AgentThread {
     server: Server<Endpoint>,
     tls: Option<TlsSource>,
     stopping: watch::Receiver<bool>,
-    ending: watch::Receiver<bool>,
+    shutdown_rx: watch::Receiver<bool>,
 }
 
 impl AgentThread {
@@ -294,12 +300,12 @@ impl AgentThread {
         if let Err(error) = served {
             tracing::error!(%error, "an OpAMP listener thread stopped accepting connections");
         }
-        let _ = self.ending.wait_for(|end| *end).await;
+        let _ = self.shutdown_rx.wait_for(|shutdown_tx| *shutdown_tx).await;
     }
 }
 
 fn protocol_settings(config: &Settings) -> opamp_server::Settings {
-    // Only what works (S6).
+    // Advertise only implemented capabilities (S6).
     let capabilities: ServerCapabilities = [
         Bit::AcceptsStatus,
         Bit::OffersRemoteConfig,

@@ -1,4 +1,4 @@
-//! The agents that a request names, by instance_uid or by selector.
+//! Resolves the agents that a request targets, by instance_uid or by selector.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use server_base::http::problem::ApiError;
 use store::Store;
 use store::trust::TrustRow;
 
-/// Each agent once, and only those in the caller's scope. `replaced`: a selector also matches agents that were replaced.
+/// Returns the distinct target agents in the caller's scope. With `replaced`, a selector also matches replaced agents.
 pub(crate) async fn resolve(
     store: &Store,
     caller: &Caller,
@@ -24,10 +24,10 @@ pub(crate) async fn resolve(
                 agents.iter().map(|text| text.parse()).collect();
             let uids = uids.map_err(|error| ApiError::parameter("agents", error.to_string()))?;
             for uid in &uids {
-                if caller.scope().is_some() && !caller.sees_agent(&store.labels(*uid).await?) {
+                if caller.scope().is_some() && !caller.can_access_agent(&store.labels(*uid).await?) {
                     return Err(unknown(*uid));
                 }
-                known(store, *uid).await?;
+                require_agent(store, *uid).await?;
             }
             Ok(uids.into_iter().collect())
         }
@@ -40,8 +40,8 @@ pub(crate) async fn resolve(
     }
 }
 
-/// An agent, or 404.
-pub(crate) async fn known(store: &Store, uid: InstanceUid) -> Result<TrustRow, ApiError> {
+/// Returns an agent's trust row, or 404.
+pub(crate) async fn require_agent(store: &Store, uid: InstanceUid) -> Result<TrustRow, ApiError> {
     store.agent_trust(uid).await?.ok_or_else(|| unknown(uid))
 }
 

@@ -20,14 +20,14 @@ pub(crate) use window::Window;
 
 /// How long samples are kept.
 const RETENTION: Duration = Duration::from_secs(600);
-/// One slow export is no stall.
+/// Consecutive failing samples that count as a stall. One slow export does not.
 const STALLED_SAMPLES: usize = 3;
 
 /// The window of each agent that reported within the retention time.
 #[derive(Debug)]
 pub(crate) struct Telemetry {
     windows: Mutex<HashMap<InstanceUid, Arc<Mutex<Window>>>>,
-    /// Signals the report that ends a time without any.
+    /// Notified on the first report after a period with none.
     pub(crate) first_report: Notify,
     /// The fleet's throughput over time; empty unless this server is the leader.
     pub(crate) chart: Chart<Rates>,

@@ -1,4 +1,4 @@
-//! The fleet's throughput over time. The leader samples the sum of every server's agents.
+//! The fleet's throughput over time. The leader samples the sum over all servers' agents.
 
 use api::telemetry::{FleetThroughput, ThroughputPoint};
 use axum::Json;
@@ -14,7 +14,7 @@ use crate::opamp::Endpoint;
 use crate::peers::route;
 use crate::telemetry::{Rates, total};
 
-/// Shows what all Collectors that report their own metrics exported over time.
+/// Shows the export throughput over time of all Collectors that report their own metrics.
 #[utoipa::path(get, path = "/throughput", operation_id = "fleet_throughput", tag = "agents",
     responses((status = OK, description = "The samples.", body = FleetThroughput)))]
 pub(crate) async fn show(State(context): State<Context>, _: Caller) -> Json<FleetThroughput> {
@@ -34,7 +34,8 @@ pub(crate) async fn sample(server: Server<Endpoint>) {
     let telemetry = &configs.telemetry;
     telemetry.chart.load(store).await;
     let mut ticks = every(INTERVAL);
-    // A new fleet's chart starts at once. After a restart, the first report would be only part of the sum.
+    // A new fleet's chart starts with the first report. After a restart, the first report would be only part of the
+    // sum.
     let is_new = telemetry.chart.points(TOTAL, |_, _| ()).is_empty();
     ticks.reset();
     loop {
@@ -43,7 +44,7 @@ pub(crate) async fn sample(server: Server<Endpoint>) {
             () = telemetry.first_report.notified(), if is_new => {}
         }
         // A partial sum would look like a drop in traffic, so a server that does not answer leaves a gap.
-        let Ok(mut all) = peers.ask_all(route::THROUGHPUT, &()).await else { continue };
+        let Ok(mut all) = peers.call_all(route::THROUGHPUT, &()).await else { continue };
         all.push(local(server.clone()).await);
         let sum = total(all.into_iter().flatten());
         telemetry.chart.sample(store, sum.map(|sum| (TOTAL.to_owned(), sum))).await;

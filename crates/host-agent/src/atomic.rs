@@ -1,26 +1,26 @@
-//! Files that are replaced as a whole: after a crash at any point there is the old one or the new one, on the disk.
+//! Atomic file replacement: after a crash at any point, either the old or the new file is on disk.
 
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::options::private_folder;
+use crate::options::create_private_dir;
 
-/// Replaces a file, readable by its owner only, durably: written anew, flushed, renamed, and the folder flushed.
+/// Durably replaces a file with mode 0600: writes a temporary file, syncs it, renames it and syncs the directory.
 pub(crate) fn replace(path: &Path, content: &[&[u8]]) -> io::Result<()> {
-    let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if !folder.exists() {
-        private_folder(folder)?;
+    let dir = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if !dir.exists() {
+        create_private_dir(dir)?;
     }
-    let mut file = tempfile::Builder::new().prefix(".new-").tempfile_in(folder)?;
+    let mut file = tempfile::Builder::new().prefix(".new-").tempfile_in(dir)?;
     for part in content {
         file.write_all(part)?;
     }
     file.as_file().set_permissions(std::fs::Permissions::from_mode(0o600))?;
     file.as_file().sync_all()?;
     file.persist(path).map_err(|error| error.error)?;
-    File::open(folder)?.sync_all()
+    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]
@@ -28,9 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_replaced_as_a_whole_and_is_its_owners_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("deep/er/agent.json");
+    fn replaces_file_atomically_with_owner_only_permissions() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("deep/er/agent.json");
         replace(&path, &[b"one"]).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
         replace(&path, &[b"t", b"wo"]).unwrap();

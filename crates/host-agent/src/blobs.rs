@@ -31,7 +31,7 @@ impl BlobSource for ServerBlobs {
 impl ServerBlobs {
     async fn get(&self, sha256: &str) -> Result<Vec<u8>, Box<dyn std::error::Error + Send + Sync>> {
         let (_, joined) = Identity::read_joined(&self.0)?;
-        let endpoint = Endpoint::new(&joined.connect_url)?.at(&format!("{BLOBS_PATH}/{sha256}"));
+        let endpoint = Endpoint::new(&joined.connect_url)?.with_path(&format!("{BLOBS_PATH}/{sha256}"));
         let tls = crate::trust::client_config(&joined.trust_anchors)?;
         let request = Request::get(endpoint.target())
             .header(header::HOST, endpoint.authority())

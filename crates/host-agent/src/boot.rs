@@ -1,9 +1,9 @@
-//! What has to be there before the container engine starts (R41): the firewall's table, the secrets in memory, and netd;
-//! all from the copy of the state on disk, so that a host boots without its control plane (STATE-4).
+//! Boot-time setup that must precede the container engine (R41): the firewall table, in-memory secrets and netd. It
+//! uses the cached state, so a host boots without its control plane (STATE-4).
 
 use std::future::Future;
 
-use host_drivers::docker::FilePlaces;
+use host_drivers::docker::FileDirs;
 use host_drivers::files::Files;
 use host_drivers::netd;
 use host_proto::desired::DesiredState;
@@ -12,68 +12,68 @@ use crate::cache::Cache;
 use crate::hostlog::HostLog;
 use crate::identity::{Identity, IdentityError};
 use crate::net::Net;
-use crate::options::{Options, private_folder};
-use crate::run::{RunError, network_range, recall, usable};
+use crate::options::{Options, create_private_dir};
+use crate::run::{RunError, applicable_state, load_cache, network_range};
 
-/// What a boot came to, in words for the log of the system. Nothing of it keeps the machine from booting.
+/// The result of boot-time setup, for the system log. Failures do not stop the machine from booting.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Booted {
-    /// What is in place.
+pub struct BootReport {
+    /// What was set up.
     pub done: Vec<String>,
-    /// What is not, and why.
+    /// What failed, and why.
     pub failed: Vec<String>,
 }
 
-/// Puts in place what the engine's containers need.
+/// Sets up what the engine's containers need.
 ///
 /// # Errors
-/// When this machine is no host, or a setting is wrong. Everything else is in the answer.
-pub async fn boot(options: &Options) -> Result<Booted, RunError> {
+/// If the machine has not joined or a setting is invalid. Other failures are in the report.
+pub async fn boot(options: &Options) -> Result<BootReport, RunError> {
     let range = network_range(options)?;
-    let state = remembered(options)?;
-    let mut booted = Booted::default();
-    for folder in [&options.data_dir, &options.run_dir] {
-        if let Err(error) = private_folder(folder) {
-            booted.failed.push(format!("{}: {error}", folder.display()));
+    let state = cached_state(options)?;
+    let mut report = BootReport::default();
+    for dir in [&options.data_dir, &options.run_dir] {
+        if let Err(error) = create_private_dir(dir) {
+            report.failed.push(format!("{}: {error}", dir.display()));
         }
     }
     let mut net = Net::new(options, range, HostLog::default());
     match net.firewall(state.as_ref()).await {
-        Ok(refused) if refused.is_empty() => booted.done.push("firewall".to_owned()),
-        Ok(refused) => booted.failed.push(format!("{} firewall rules", refused.len())),
-        Err(error) => booted.failed.push(format!("firewall: {error}")),
+        Ok(refused) if refused.is_empty() => report.done.push("firewall".to_owned()),
+        Ok(refused) => report.failed.push(format!("{} firewall rules", refused.len())),
+        Err(error) => report.failed.push(format!("firewall: {error}")),
     }
     let Some(state) = state else {
-        booted
+        report
             .failed
             .push("no cached desired state: networks stay isolated until the agent connects".to_owned());
-        return Ok(booted);
+        return Ok(report);
     };
-    files(options, &state, &mut booted);
-    // With systemd netd has a unit of its own, which comes after this one.
+    write_secrets(options, &state, &mut report);
+    // Under systemd, netd has its own unit, which starts after this one.
     if options.netd_command.is_none() {
-        return Ok(booted);
+        return Ok(report);
     }
     let failing = net.serve(&state).await;
     if failing.is_empty() {
-        booted.done.push("DNS and published ports".to_owned());
+        report.done.push("DNS and published ports".to_owned());
     }
-    let words =
+    let describe =
         |item: host_proto::report::ItemResult| format!("{}: {}", item.name, item.error.unwrap_or_default());
-    booted.failed.extend(failing.into_iter().map(words));
-    Ok(booted)
+    report.failed.extend(failing.into_iter().map(describe));
+    Ok(report)
 }
 
-/// Serves names and ports until `shutdown` is ready: what the process of its own does. Begins with the state on disk.
+/// Runs netd (DNS and published ports) from the cached state until `shutdown` completes.
 ///
 /// # Errors
-/// When this machine is no host, a setting is wrong, or another netd runs.
+/// If the machine has not joined, a setting is invalid, or another netd is running.
 pub async fn serve_net(options: &Options, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
     let range = network_range(options)?;
-    private_folder(&options.run_dir)
+    create_private_dir(&options.run_dir)
         .map_err(|source| RunError::File { path: options.run_dir.clone(), source })?;
-    let config = match remembered(options)? {
-        Some(state) => netd::Config::of(&state, range),
+    let config = match cached_state(options)? {
+        Some(state) => netd::Config::from_state(&state, range),
         None => netd::Config::empty(range),
     };
     let socket = options.netd_socket();
@@ -90,26 +90,26 @@ pub async fn serve_net(options: &Options, shutdown: impl Future<Output = ()>) ->
     .map_err(|error| RunError::Setting(crate::link::chain(&error)))
 }
 
-fn remembered(options: &Options) -> Result<Option<DesiredState>, IdentityError> {
+fn cached_state(options: &Options) -> Result<Option<DesiredState>, IdentityError> {
     let (identity, joined) = Identity::read_joined(&options.identity)?;
     let cache = Cache::new(options.cache(), joined.host_id, identity.cache_key());
-    let cached = recall(&cache, &HostLog::default());
-    Ok(cached.map(|cached| usable(&cached).whole().as_ref().clone()))
+    let cached = load_cache(&cache, &HostLog::default());
+    Ok(cached.map(|cached| applicable_state(&cached).merged().as_ref().clone()))
 }
 
-/// Memory is empty after a boot: the secrets are written again. Files on disk are looked at by the agent.
-fn files(options: &Options, state: &DesiredState, booted: &mut Booted) {
-    let files = Files::new(FilePlaces { files: options.files(), secrets: options.secrets() });
-    if let Err(trouble) = files.prepare() {
-        booted.failed.push(trouble.text);
+/// Rewrites the secrets, because tmpfs is empty after a boot. The agent checks the files on disk later.
+fn write_secrets(options: &Options, state: &DesiredState, report: &mut BootReport) {
+    let files = Files::new(FileDirs { files: options.files(), secrets: options.secrets() });
+    if let Err(error) = files.prepare() {
+        report.failed.push(error.text);
         return;
     }
     let mut written = 0;
     for file in state.files.iter().filter(|file| file.secret) {
         match files.write(file) {
             Ok(()) => written += 1,
-            Err(trouble) => booted.failed.push(format!("{}: {}", file.id, trouble.text)),
+            Err(error) => report.failed.push(format!("{}: {}", file.id, error.text)),
         }
     }
-    booted.done.push(format!("{written} secrets"));
+    report.done.push(format!("{written} secrets"));
 }

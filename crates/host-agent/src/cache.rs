@@ -1,9 +1,9 @@
-//! The desired state on disk (STATE-3), so that a host that boots without its control plane knows what it should run.
-//! Encrypted, since it holds secrets; whose it is and how old is bound to it, so that a swapped file is noticed. What
-//! cannot be read is set aside and never applied (STATE-12).
+//! On-disk cache of the desired state (STATE-3), so that a host can boot without its control plane. It is encrypted
+//! because it holds secrets. The host id and age are authenticated, so a swapped file is detected. An unreadable cache
+//! is quarantined and never applied (STATE-12).
 //!
-//! `MSTCACHE`, length of the header (u32, big endian), header as JSON, nonce (24 bytes), ciphertext. All before the nonce
-//! is associated data of XChaCha20-Poly1305.
+//! Format: `MSTCACHE`, header length (u32, big-endian), JSON header, nonce (24 bytes), ciphertext. Everything before
+//! the nonce is associated data for XChaCha20-Poly1305.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,11 +21,11 @@ use crate::atomic;
 
 const MAGIC: &[u8; 8] = b"MSTCACHE";
 const FORMAT: u32 = 1;
-const NONCE: usize = 24;
-/// Longest header that is read.
+const NONCE_LEN: usize = 24;
+/// Maximum header size in bytes.
 const MAX_HEADER: usize = 4096;
 
-/// Where the state is kept, and for whom.
+/// The desired state cache of one host.
 #[derive(Clone)]
 pub struct Cache {
     path: PathBuf,
@@ -33,16 +33,15 @@ pub struct Cache {
     key: [u8; 32],
 }
 
-/// What was kept.
+/// The contents of the cache.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cached {
-    /// The state.
     pub state: DesiredState,
-    /// It is one to adopt (R32).
+    /// Whether the host is adopting (R32).
     pub adopting: bool,
-    /// What runs beside it, while the host adopts.
+    /// The unclaimed resources that keep running during adoption.
     pub unclaimed: Option<DesiredState>,
-    /// How old it is, by the wall clock; zero when that went backwards.
+    /// Age by the wall clock; zero if the clock went backwards.
     pub age: Duration,
 }
 
@@ -57,7 +56,7 @@ struct Header {
     saved_at_s: u64,
 }
 
-/// What is encrypted. An agent that does not know of what runs beside the state leaves that alone.
+/// The encrypted payload. Older agents ignore `unclaimed`.
 #[derive(Serialize)]
 struct Contents<'a> {
     #[serde(flatten)]
@@ -66,64 +65,59 @@ struct Contents<'a> {
     unclaimed: Option<&'a DesiredState>,
 }
 
-/// The second part of it.
+/// The `unclaimed` part of the payload.
 #[derive(Deserialize)]
-struct Beside {
+struct UnclaimedPart {
     #[serde(default)]
     unclaimed: Option<DesiredState>,
 }
 
-/// Why a file was set aside.
+/// Why a cache file was quarantined.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Unusable {
-    /// Not a cache, cut short, or changed.
+pub enum InvalidCache {
+    /// Not a cache file, truncated or modified.
     #[error("it is corrupt: {0}")]
-    Damaged(&'static str),
-    /// Another host's.
+    Corrupt(&'static str),
+    /// Belongs to another host.
     #[error("it belongs to another host, {0}")]
     Foreign(String),
-    /// Encrypted with another key: the identity is a newer one.
+    /// Encrypted with the key of an earlier identity.
     #[error("it was encrypted with a key that this host no longer has")]
     OtherKey,
-    /// A later version wrote it.
+    /// Written by a newer version.
     #[error("it has format {0}, but this version supports {FORMAT}")]
     Format(u32),
 }
 
-/// Why there is no state.
+/// An error from loading or saving the cache.
 #[derive(Debug, thiserror::Error)]
 pub enum CacheError {
-    /// It cannot be used, and lies beside now.
+    /// The file is unusable and was moved aside.
     #[error("cannot use the desired state cache {}: {why}; moved it to {}", path.display(), aside.display())]
-    SetAside {
-        /// Which.
+    Quarantined {
         path: PathBuf,
-        /// Where it is.
+        /// The file's new path.
         aside: PathBuf,
-        /// Why.
-        why: Unusable,
+        why: InvalidCache,
     },
-    /// The disk does not answer well.
+    /// An I/O error.
     #[error("the desired state cache {}", path.display())]
     Io {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
 }
 
 impl Cache {
-    /// The cache of a host.
     pub fn new(path: impl Into<PathBuf>, host: HostId, key: [u8; 32]) -> Self {
         Self { path: path.into(), host, key }
     }
 
-    /// Keeps a state, durably, in place of the one before.
+    /// Durably replaces the cached state.
     ///
     /// # Errors
-    /// When the disk does not take it; the one before is there then.
+    /// If the write fails. The previous state is then still in place.
     pub fn save(
         &self,
         state: &DesiredState,
@@ -140,21 +134,21 @@ impl Cache {
             adopting,
             saved_at_s: now_s(),
         };
-        let head = head(&header).map_err(failed)?;
-        let mut nonce = [0; NONCE];
+        let head = encode_header(&header).map_err(failed)?;
+        let mut nonce = [0; NONCE_LEN];
         getrandom::fill(&mut nonce).map_err(|error| failed(io::Error::other(error.to_string())))?;
-        let mut plain =
+        let mut plaintext =
             serde_json::to_vec(&Contents { state, unclaimed }).map_err(|error| failed(error.into()))?;
-        let sealed = self.cipher().encrypt(&XNonce::from(nonce), Payload { msg: &plain, aad: &head });
-        plain.zeroize();
-        let sealed = sealed.map_err(|_| failed(io::Error::other("too large to encrypt")))?;
-        atomic::replace(&self.path, &[&head, &nonce, &sealed]).map_err(failed)
+        let ciphertext = self.cipher().encrypt(&XNonce::from(nonce), Payload { msg: &plaintext, aad: &head });
+        plaintext.zeroize();
+        let ciphertext = ciphertext.map_err(|_| failed(io::Error::other("too large to encrypt")))?;
+        atomic::replace(&self.path, &[&head, &nonce, &ciphertext]).map_err(failed)
     }
 
-    /// What was kept; `None` when nothing was.
+    /// Loads the cached state, or `None` if there is none.
     ///
     /// # Errors
-    /// [`CacheError::SetAside`] when it cannot be used: the file has another name then, and nothing of it is applied.
+    /// `CacheError::Quarantined` if it is unusable. The file is then renamed and nothing is applied.
     pub fn load(&self) -> Result<Option<Cached>, CacheError> {
         let failed = |source| CacheError::Io { path: self.path.clone(), source };
         let bytes = match std::fs::read(&self.path) {
@@ -162,59 +156,60 @@ impl Cache {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(failed(error)),
         };
-        match self.open(&bytes) {
+        match self.decrypt(&bytes) {
             Ok(cached) => Ok(Some(cached)),
             Err(why) => {
                 let aside = self.path.with_extension("cache.bad");
                 std::fs::rename(&self.path, &aside).map_err(failed)?;
-                Err(CacheError::SetAside { path: self.path.clone(), aside, why })
+                Err(CacheError::Quarantined { path: self.path.clone(), aside, why })
             }
         }
     }
 
-    /// Removes what was kept, also what was set aside.
+    /// Removes the cache and any quarantined copy.
     ///
     /// # Errors
-    /// When the disk does not let go of it.
+    /// If a file cannot be removed.
     pub fn remove(&self) -> io::Result<()> {
         remove(&self.path)?;
         remove(&self.path.with_extension("cache.bad"))
     }
 
-    fn open(&self, bytes: &[u8]) -> Result<Cached, Unusable> {
+    fn decrypt(&self, bytes: &[u8]) -> Result<Cached, InvalidCache> {
         let (header, head, rest) = split(bytes)?;
         if header.format != FORMAT {
-            return Err(Unusable::Format(header.format));
+            return Err(InvalidCache::Format(header.format));
         }
         if header.host_id != self.host.as_str() {
-            return Err(Unusable::Foreign(header.host_id));
+            return Err(InvalidCache::Foreign(header.host_id));
         }
         if header.key_id != self.key_id() {
-            return Err(Unusable::OtherKey);
+            return Err(InvalidCache::OtherKey);
         }
-        let (nonce, sealed) =
-            rest.split_at_checked(NONCE).ok_or(Unusable::Damaged("unexpected end of data"))?;
-        let nonce: [u8; NONCE] = nonce.try_into().map_err(|_| Unusable::Damaged("unexpected end of data"))?;
-        let mut plain = self
+        let (nonce, ciphertext) =
+            rest.split_at_checked(NONCE_LEN).ok_or(InvalidCache::Corrupt("unexpected end of data"))?;
+        let nonce: [u8; NONCE_LEN] =
+            nonce.try_into().map_err(|_| InvalidCache::Corrupt("unexpected end of data"))?;
+        let mut plaintext = self
             .cipher()
-            .decrypt(&XNonce::from(nonce), Payload { msg: sealed, aad: head })
-            .map_err(|_| Unusable::Damaged("truncated or modified"))?;
-        let read: Result<(DesiredState, Beside), _> = serde_json::from_slice(&plain)
-            .and_then(|state| Ok((state, serde_json::from_slice::<Beside>(&plain)?)));
-        plain.zeroize();
-        let (state, beside) = read.map_err(|_| Unusable::Damaged("invalid desired state"))?;
+            .decrypt(&XNonce::from(nonce), Payload { msg: ciphertext, aad: head })
+            .map_err(|_| InvalidCache::Corrupt("truncated or modified"))?;
+        let parsed: Result<(DesiredState, UnclaimedPart), _> = serde_json::from_slice(&plaintext)
+            .and_then(|state| Ok((state, serde_json::from_slice::<UnclaimedPart>(&plaintext)?)));
+        plaintext.zeroize();
+        let (state, unclaimed_part) = parsed.map_err(|_| InvalidCache::Corrupt("invalid desired state"))?;
         if (&state.epoch, state.generation) != (&header.epoch, header.generation) {
-            return Err(Unusable::Damaged("the header does not match the state"));
+            return Err(InvalidCache::Corrupt("the header does not match the state"));
         }
         let age = Duration::from_secs(now_s().saturating_sub(header.saved_at_s));
-        Ok(Cached { state, adopting: header.adopting, unclaimed: beside.unclaimed, age })
+        Ok(Cached { state, adopting: header.adopting, unclaimed: unclaimed_part.unclaimed, age })
     }
 
     fn cipher(&self) -> XChaCha20Poly1305 {
         XChaCha20Poly1305::new(&self.key.into())
     }
 
-    /// Tells keys apart without saying anything about them.
+    /// Returns a fingerprint that identifies the key without revealing it.
     fn key_id(&self) -> String {
         hex::encode(&Sha256::digest(self.key)[..8])
     }
@@ -226,21 +221,22 @@ impl Drop for Cache {
     }
 }
 
-fn head(header: &Header) -> io::Result<Vec<u8>> {
+fn encode_header(header: &Header) -> io::Result<Vec<u8>> {
     let json = serde_json::to_vec(header)?;
     let length = u32::try_from(json.len()).map_err(io::Error::other)?;
     Ok([MAGIC.as_slice(), &length.to_be_bytes(), &json].concat())
 }
 
-fn split(bytes: &[u8]) -> Result<(Header, &[u8], &[u8]), Unusable> {
-    let rest = bytes.strip_prefix(MAGIC).ok_or(Unusable::Damaged("unrecognized file format"))?;
-    let (length, rest) = rest.split_first_chunk::<4>().ok_or(Unusable::Damaged("unexpected end of data"))?;
+fn split(bytes: &[u8]) -> Result<(Header, &[u8], &[u8]), InvalidCache> {
+    let rest = bytes.strip_prefix(MAGIC).ok_or(InvalidCache::Corrupt("unrecognized file format"))?;
+    let (length, rest) =
+        rest.split_first_chunk::<4>().ok_or(InvalidCache::Corrupt("unexpected end of data"))?;
     let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
     if length > MAX_HEADER {
-        return Err(Unusable::Damaged("header too long"));
+        return Err(InvalidCache::Corrupt("header too long"));
     }
-    let json = rest.get(..length).ok_or(Unusable::Damaged("unexpected end of data"))?;
-    let header = serde_json::from_slice(json).map_err(|_| Unusable::Damaged("invalid header"))?;
+    let json = rest.get(..length).ok_or(InvalidCache::Corrupt("unexpected end of data"))?;
+    let header = serde_json::from_slice(json).map_err(|_| InvalidCache::Corrupt("invalid header"))?;
     let (head, rest) = bytes.split_at(MAGIC.len() + 4 + length);
     Ok((header, head, rest))
 }

@@ -1,4 +1,4 @@
-//! Time: monotonic for everything that is decided (R8), the wall clock only for what people read.
+//! Clocks: monotonic for all decisions (R8), wall clock only for display.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,7 +22,7 @@ impl Clock {
         Moment(u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// The instant of a moment, to sleep until it.
+    /// Converts a `Moment` to an `Instant`, for sleeping.
     pub(crate) fn instant(self, moment: Moment) -> Instant {
         self.start + Duration::from_millis(moment.0)
     }
@@ -33,13 +33,13 @@ pub(crate) fn wall() -> String {
     OffsetDateTime::now_utc().format(&Rfc3339).unwrap_or_default()
 }
 
-/// The wall clock in microseconds since 1970.
+/// Returns the Unix time in microseconds.
 pub(crate) fn wall_us() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// How far the server's clock is from ours, in whole seconds; `None` when it says nothing that can be read.
+/// Returns the server's clock skew in whole seconds, or `None` if its timestamp is invalid.
 pub(crate) fn skew_s(server: &str) -> Option<i64> {
     let server = OffsetDateTime::parse(server, &Rfc3339).ok()?;
     Some((server - OffsetDateTime::now_utc()).whole_seconds())

@@ -1,4 +1,4 @@
-//! The way to the control plane: name, TCP, TLS, and HTTP/1.1 on top. Always TLS (CONNECT-2).
+//! Connects to the control plane: DNS, TCP, TLS and HTTP/1.1. TLS is mandatory (CONNECT-2).
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use url::Url;
 
 use crate::trust;
 
-/// A server that is spoken to.
+/// A server URL with its host and port.
 #[derive(Debug, Clone)]
 pub(crate) struct Endpoint {
     url: Url,
@@ -26,7 +26,7 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
-    /// An endpoint of a URL of `https` or `wss`.
+    /// Parses an `https` or `wss` URL.
     pub(crate) fn new(text: &str) -> Result<Self, String> {
         let url = Url::parse(text).map_err(|error| format!("invalid URL {text:?}: {error}"))?;
         if !matches!(url.scheme(), "https" | "wss") {
@@ -42,20 +42,20 @@ impl Endpoint {
         Ok(Self { url, host, port })
     }
 
-    /// Another path on the same server.
-    pub(crate) fn at(&self, path: &str) -> Self {
+    /// Returns the same server with another path.
+    pub(crate) fn with_path(&self, path: &str) -> Self {
         let mut url = self.url.clone();
         url.set_path(path);
         url.set_query(None);
         Self { url, ..self.clone() }
     }
 
-    /// What goes into the request line.
+    /// Returns the request target: path and query.
     pub(crate) fn target(&self) -> &str {
         &self.url[url::Position::BeforePath..url::Position::AfterQuery]
     }
 
-    /// What goes into the header `Host`.
+    /// Returns the value of the `Host` header.
     pub(crate) fn authority(&self) -> String {
         let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
         if self.port == 443 { host } else { format!("{host}:{}", self.port) }
@@ -68,7 +68,7 @@ impl std::fmt::Display for Endpoint {
     }
 }
 
-/// A connection with HTTP on it.
+/// An HTTP/1.1 connection.
 pub(crate) struct Connection<B = Full<Bytes>> {
     sender: SendRequest<B>,
     driver: JoinHandle<()>,
@@ -84,22 +84,22 @@ impl<B> Connection<B>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + Unpin + 'static,
 {
-    /// Connects; the error is a sentence for people.
+    /// Connects. The error is a human-readable message.
     pub(crate) async fn open(endpoint: &Endpoint, tls: &Arc<ClientConfig>) -> Result<Self, String> {
         let tcp = match Proxy::from_env(&endpoint.host, endpoint.port)? {
             Some(proxy) => proxy.tunnel(connect(proxy.address()).await).await?,
             None => connect((&endpoint.host, endpoint.port)).await?,
         };
-        // Small messages must not wait for each other; it is no failure where it cannot be set.
+        // Disable Nagle's algorithm for small messages; failure is harmless.
         let _ = tcp.set_nodelay(true);
         let name = ServerName::try_from(endpoint.host.clone())
             .map_err(|_| format!("invalid TLS server name {:?}", endpoint.host))?;
         let stream = TlsConnector::from(tls.clone())
             .connect(name, tcp)
             .await
-            .map_err(|error| format!("{endpoint}: {}", trust::words(&error)))?;
+            .map_err(|error| format!("{endpoint}: {}", trust::describe_error(&error)))?;
         let (sender, connection) =
-            handshake(TokioIo::new(stream)).await.map_err(|error| http_words(endpoint, &error))?;
+            handshake(TokioIo::new(stream)).await.map_err(|error| describe_http_error(endpoint, &error))?;
         let driver = tokio::spawn(async move {
             if let Err(error) = connection.with_upgrades().await {
                 tracing::debug!("connection closed: {error}");
@@ -113,8 +113,8 @@ where
         endpoint: &Endpoint,
         request: Request<B>,
     ) -> Result<Response<Incoming>, String> {
-        self.sender.ready().await.map_err(|error| http_words(endpoint, &error))?;
-        self.sender.send_request(request).await.map_err(|error| http_words(endpoint, &error))
+        self.sender.ready().await.map_err(|error| describe_http_error(endpoint, &error))?;
+        self.sender.send_request(request).await.map_err(|error| describe_http_error(endpoint, &error))
     }
 }
 
@@ -122,7 +122,7 @@ async fn connect((host, port): (&str, u16)) -> Result<tokio::net::TcpStream, Str
     outbound::dns::connect(host, port).await.map_err(|error| error.to_string())
 }
 
-fn http_words(endpoint: &Endpoint, error: &hyper::Error) -> String {
+fn describe_http_error(endpoint: &Endpoint, error: &hyper::Error) -> String {
     use std::error::Error as _;
     let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
     format!("{endpoint}: {error}{cause}")

@@ -1,12 +1,12 @@
-//! `muster agent doctor`: gathers facts about this machine, changing nothing. `checks` judges them.
+//! `muster agent doctor`: gathers facts about this machine without changing it. `checks` evaluates them.
 
 mod checks;
 
 use std::path::PathBuf;
 
 pub use checks::{Check, Problem};
-use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FilePlaces};
-use host_proto::message::{Disk, TakenBlock};
+use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FileDirs};
+use host_proto::message::{Disk, UsedSubnet};
 use reconcile::firewall::Subnet;
 
 use crate::domains;
@@ -16,21 +16,21 @@ use crate::run::{RunError, network_range};
 /// The default ports of the ingress proxy.
 const INGRESS_PORTS: [u16; 2] = [80, 443];
 
-/// What the checks judge.
+/// Inputs of the checks.
 #[derive(Debug, Clone)]
 struct Facts {
-    /// What the engine says of itself, or why it says nothing.
+    /// The engine's `/info`, or the error.
     engine: Result<EngineInfo, String>,
     has_nft: bool,
     /// The directories whose files are mounted into containers.
     mounted: [PathBuf; 2],
     range: Subnet,
     /// The machine's own subnets and routes.
-    blocks: Vec<TakenBlock>,
+    blocks: Vec<UsedSubnet>,
     /// The firewall that closes the ingress ports, with the fix.
     firewall: Option<String>,
     /// TCP ports on which other programs listen.
-    taken_ports: Vec<u16>,
+    used_ports: Vec<u16>,
     disks: Vec<Disk>,
 }
 
@@ -38,8 +38,8 @@ struct Facts {
 ///
 /// # Errors
 /// If a setting is invalid.
-pub async fn examine(options: &Options) -> Result<Vec<Check>, RunError> {
-    let (engine, firewall, (taken_ports, _), nft) = tokio::join!(
+pub async fn diagnose(options: &Options) -> Result<Vec<Check>, RunError> {
+    let (engine, firewall, (used_ports, _), nft) = tokio::join!(
         engine(options),
         domains::firewall::find(INGRESS_PORTS),
         domains::foreign_ports(options),
@@ -55,7 +55,7 @@ pub async fn examine(options: &Options) -> Result<Vec<Check>, RunError> {
         range: network_range(options)?,
         blocks: host_drivers::blocks::of_machine(),
         firewall,
-        taken_ports,
+        used_ports,
         disks: crate::machine::facts(options, docker).disk,
     }))
 }
@@ -65,13 +65,13 @@ async fn engine(options: &Options) -> Result<EngineInfo, String> {
         socket: options.docker.clone(),
         // Nothing is listed or created, so any ID will do.
         host: "hst_doctor".parse().map_err(|_| "invalid host ID")?,
-        files: FilePlaces { files: options.files(), secrets: options.secrets() },
+        files: FileDirs { files: options.files(), secrets: options.secrets() },
         allow_host_paths: Vec::new(),
         host_access_file: None,
         program: None,
     };
     let info = async { Engine::connect(options).await?.info().await };
-    info.await.map_err(|trouble| trouble.text)
+    info.await.map_err(|error| error.text)
 }
 
 #[cfg(test)]

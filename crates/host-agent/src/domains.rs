@@ -1,4 +1,4 @@
-//! The agent's part of ingress: it carries out certificate orders (REQ-10) and reports which backends netd's proxy uses.
+//! The agent's part of ingress: executes certificate orders (REQ-10) and reports which backends netd's proxy uses.
 
 pub(crate) mod firewall;
 
@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use crate::handles::LinkHandle;
 use crate::options::Options;
 
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct IngressTask {
     /// From the server only: orders in the cache may have moved to another host.
@@ -28,7 +28,7 @@ pub(crate) struct IngressTask {
 }
 
 impl IngressTask {
-    /// Runs until the link is gone.
+    /// Runs until the link task exits.
     pub(crate) async fn run(mut self) {
         let mut orders = Orders::default();
         let mut reported = None;
@@ -57,14 +57,14 @@ impl IngressTask {
                         self.link.send(slot.insert(result).clone());
                     }
                 }
-                () = tokio::time::sleep(POLL), if active => {}
+                () = tokio::time::sleep(POLL_INTERVAL), if active => {}
             }
         }
     }
 }
 
-/// Adds the proxy's counters, and the ports that it could not have.
-pub(crate) async fn measure(options: &Options, metrics: &mut Metrics) {
+/// Adds the proxy's counters and the ports that other processes listen on.
+pub(crate) async fn add_metrics(options: &Options, metrics: &mut Metrics) {
     (metrics.foreign_ports, metrics.ingress) = foreign_ports(options).await;
 }
 

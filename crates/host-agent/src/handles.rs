@@ -1,4 +1,4 @@
-//! How the tasks of an agent speak with each other: handles that only send, and what the reconciling task lets others see.
+//! Channels between the agent's tasks, and the snapshot that the reconcile task publishes.
 
 use std::sync::Arc;
 
@@ -9,63 +9,63 @@ use host_proto::report::ReplicaReport;
 use reconcile::{Actual, adoption};
 use tokio::sync::{mpsc, oneshot};
 
-/// What the link is asked to do.
+/// A command for the link task.
 #[derive(Debug)]
 pub(crate) enum ToLink {
     Send(Frame<ToServer>),
     Alive(Pong),
-    /// The hello is gathered, for the connection with this number.
+    /// The `hello` for the connection with this number is ready.
     Hello(u64, Box<host_proto::message::Hello>),
     Stop(String),
 }
 
-/// The way to the server, for tasks that have something to say. Without a connection it is dropped.
+/// Sends messages to the server. They are dropped while disconnected.
 #[derive(Debug, Clone)]
 pub(crate) struct LinkHandle(pub(crate) mpsc::UnboundedSender<ToLink>);
 
 impl LinkHandle {
     pub(crate) fn send(&self, body: ToServer) {
-        self.answer(None, body);
+        self.respond(None, body);
     }
 
-    pub(crate) fn answer(&self, re: Option<String>, body: ToServer) {
-        self.tell(ToLink::Send(Frame::answering(re, body)));
+    pub(crate) fn respond(&self, re: Option<String>, body: ToServer) {
+        self.send_command(ToLink::Send(Frame::response(re, body)));
     }
 
-    /// The link outlives all who speak to it; when it is gone the agent ends.
-    pub(crate) fn tell(&self, what: ToLink) {
-        let _ = self.0.send(what);
+    /// The link outlives its senders; if it has exited, the agent is shutting down.
+    pub(crate) fn send_command(&self, command: ToLink) {
+        let _ = self.0.send(command);
     }
 }
 
-/// Answered, or dropped, when a state is on the disk or cannot be.
-pub(crate) type Kept = oneshot::Receiver<()>;
+/// Completes, or is dropped, once a state is cached or caching has failed.
+pub(crate) type CacheWriteDone = oneshot::Receiver<()>;
 
-/// What the host was told to run.
+/// A desired state received from the server, with its adoption context.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Told {
-    /// The server's own words.
+pub(crate) struct ReceivedState {
+    /// The state as the server sent it.
     pub(crate) state: Arc<DesiredState>,
-    /// Nothing is removed for it (R32).
+    /// If set, nothing is removed (R32).
     pub(crate) adopt: bool,
-    /// What an earlier server asked for and this one has never named, while the host adopts.
+    /// During adoption, the part of an earlier epoch's state that this epoch has never listed.
     pub(crate) unclaimed: Option<Arc<DesiredState>>,
 }
 
-impl Told {
-    /// What follows after this. Another history is another server, or an older one: what ran until then and it does not name
-    /// goes on as long as the host adopts. What a history itself takes away goes.
-    pub(crate) fn then(before: Option<&Self>, state: Arc<DesiredState>, adopt: bool) -> Self {
+impl ReceivedState {
+    /// Builds the successor of `before`. A new epoch means a different or restored server, so what ran before and is
+    /// not listed keeps running during adoption. Removals within an epoch take effect normally.
+    pub(crate) fn next(before: Option<&Self>, state: Arc<DesiredState>, adopt: bool) -> Self {
         let earlier = before.filter(|_| adopt).and_then(|before| match before.state.epoch == state.epoch {
             true => before.unclaimed.clone(),
-            false => Some(before.whole()),
+            false => Some(before.merged()),
         });
         let unclaimed = earlier.and_then(|earlier| adoption::unclaimed(&earlier, &state)).map(Arc::new);
         Self { state, adopt, unclaimed }
     }
 
-    /// All that the host works towards, as long as nothing was seen of what is there.
-    pub(crate) fn whole(&self) -> Arc<DesiredState> {
+    /// Returns the state merged with everything unclaimed, for use before the first observation.
+    pub(crate) fn merged(&self) -> Arc<DesiredState> {
         match &self.unclaimed {
             None => self.state.clone(),
             Some(unclaimed) => {
@@ -75,45 +75,44 @@ impl Told {
     }
 }
 
-/// What the reconciling task is told.
+/// A command for the reconcile task.
 #[derive(Debug)]
 pub(crate) enum ToWorker {
-    /// A fresh state (STATE-5), on its way into the cache.
-    Apply { told: Told, kept: Kept },
-    /// A connection stands; its first state comes yet. With the replicas as its hello reported them.
+    /// A fresh state (STATE-5), which is being written to the cache.
+    Apply { received: ReceivedState, cache_write: CacheWriteDone },
+    /// Connected, but no state has arrived yet. Includes the replicas that `hello` reported.
     Online(Intervals, Vec<ReplicaReport>),
-    /// There is no connection.
+    /// Disconnected.
     Offline,
-    /// To be answered with how late we are (R18).
+    /// A ping to answer with the reconcile lag (R18).
     Probe(Ping),
 }
 
-/// What the reconciling task lets others see.
+/// The state that the reconcile task publishes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Snapshot {
-    /// Whether it has looked at all.
-    pub(crate) looked: bool,
-    /// Every replica; `None` while the engine does not answer (R29).
+    /// Whether the host has been observed at least once.
+    pub(crate) observed: bool,
+    /// All replicas; `None` while the engine does not respond (R29).
     pub(crate) replicas: Option<Vec<ReplicaReport>>,
-    /// A container that is not among them may be made this moment.
-    pub(crate) moving: bool,
-    /// What of the last state is applied.
+    /// Whether steps are in progress, so a container missing from `replicas` may be being created.
+    pub(crate) in_progress: bool,
+    /// Hashes of the applied sections of the last state.
     pub(crate) sections: SectionHashes,
-    /// Whether it works from the cache.
+    /// Whether the desired state came from the cache.
     pub(crate) from_cache: bool,
-    /// What the host works towards.
+    /// The effective desired state.
     pub(crate) desired: Option<Arc<DesiredState>>,
-    /// What was seen, for counters.
+    /// The observed state, for metrics.
     pub(crate) actual: Option<Arc<Actual>>,
-    /// What the engine says of itself.
     pub(crate) docker: Option<DockerFacts>,
-    /// Containers, foreign ones too.
+    /// Number of containers, including foreign ones.
     pub(crate) containers: u64,
-    /// Reconciles since the start.
+    /// Reconciliations since the agent started.
     pub(crate) reconciles: u64,
-    /// Those that changed something.
+    /// Reconciliations that changed something.
     pub(crate) reconciles_with_changes: u64,
-    /// How long the last one took.
+    /// Duration of the last reconciliation.
     pub(crate) reconcile_last_us: u64,
 }
 
@@ -137,29 +136,32 @@ mod tests {
         Arc::new(state)
     }
 
-    fn beside(told: &Told) -> Vec<String> {
-        let unclaimed = told.unclaimed.iter().flat_map(|it| &it.replicas);
+    fn unclaimed_ids(received: &ReceivedState) -> Vec<String> {
+        let unclaimed = received.unclaimed.iter().flat_map(|it| &it.replicas);
         unclaimed.map(|it| it.replica_id.to_string()).collect()
     }
 
     #[test]
-    fn state_7_another_history_is_begun_beside_what_ran_before_it() {
-        let first = Told::then(None, state("a", 8, &[1, 2, 3]), false);
+    fn state_7_new_epoch_keeps_earlier_replicas_as_unclaimed() {
+        let first = ReceivedState::next(None, state("a", 8, &[1, 2, 3]), false);
         assert_eq!(first.unclaimed, None);
-        let adopted = Told::then(Some(&first), state("b", 1, &[1]), true);
-        assert_eq!(beside(&adopted), ["rep_2", "rep_3"]);
-        assert_eq!(adopted.whole().replicas.len(), 3);
-        // What it deploys and takes away again was never of the time before.
-        let more = Told::then(Some(&adopted), state("b", 2, &[1, 2, 4]), true);
-        let less = Told::then(Some(&more), state("b", 3, &[1]), true);
-        assert_eq!((beside(&more), beside(&less)), (vec!["rep_3".to_owned()], vec!["rep_3".to_owned()]));
-        // A second restore: all that ran until then.
-        let again = Told::then(Some(&more), state("c", 1, &[1]), true);
-        assert_eq!(beside(&again), ["rep_2", "rep_4", "rep_3"]);
-        assert_eq!(Told::then(Some(&again), state("c", 2, &[1]), false).unclaimed, None);
-        // A server that only adopts from some day on takes away what it says.
-        assert_eq!(Told::then(Some(&first), state("a", 9, &[1]), true).unclaimed, None);
-        // Nothing is known of before: an empty disk, a new host.
-        assert_eq!(Told::then(None, state("b", 1, &[1]), true).unclaimed, None);
+        let adopted = ReceivedState::next(Some(&first), state("b", 1, &[1]), true);
+        assert_eq!(unclaimed_ids(&adopted), ["rep_2", "rep_3"]);
+        assert_eq!(adopted.merged().replicas.len(), 3);
+        // Replicas that the new epoch lists and then removes are not unclaimed.
+        let more = ReceivedState::next(Some(&adopted), state("b", 2, &[1, 2, 4]), true);
+        let less = ReceivedState::next(Some(&more), state("b", 3, &[1]), true);
+        assert_eq!(
+            (unclaimed_ids(&more), unclaimed_ids(&less)),
+            (vec!["rep_3".to_owned()], vec!["rep_3".to_owned()])
+        );
+        // After a second restore, everything that ran until then is unclaimed.
+        let again = ReceivedState::next(Some(&more), state("c", 1, &[1]), true);
+        assert_eq!(unclaimed_ids(&again), ["rep_2", "rep_4", "rep_3"]);
+        assert_eq!(ReceivedState::next(Some(&again), state("c", 2, &[1]), false).unclaimed, None);
+        // Enabling adoption within an epoch does not make removed replicas unclaimed.
+        assert_eq!(ReceivedState::next(Some(&first), state("a", 9, &[1]), true).unclaimed, None);
+        // No earlier state: an empty disk or a new host.
+        assert_eq!(ReceivedState::next(None, state("b", 1, &[1]), true).unclaimed, None);
     }
 }

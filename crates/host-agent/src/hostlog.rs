@@ -1,5 +1,5 @@
-//! The host's own last lines (REQ-9): errors, warnings and the steps of deployments, with every known secret masked. The
-//! server keeps them for hosts that are away; here the last 500 wait until it has them.
+//! The host agent log (REQ-9): errors, warnings and deployment steps, with all known secrets masked. The last 500 lines
+//! are buffered until they reach the server, which keeps them for offline hosts.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,18 +8,18 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use host_proto::desired::DesiredState;
 use host_proto::id::{ReleaseId, ReplicaId};
-use host_proto::limits::{HOST_LOG_LINES, HOST_LOG_TEXT};
+use host_proto::limits::{HOST_LOG_LINES, MAX_HOST_LOG_CHARS};
 use host_proto::message::{HostLogLevel, HostLogLine, HostLogSource, HostLogsTail};
 use tokio::sync::Notify;
 use zeroize::Zeroize as _;
 
 use crate::clock::wall_us;
 
-/// Shorter values are in too many harmless words to be masked.
-const SHORTEST_SECRET: usize = 6;
+/// Shorter secrets are not masked, because they match too much harmless text.
+const MIN_SECRET_LEN: usize = 6;
 
-/// So many secrets that no state has any more are remembered.
-const FORMER_SECRETS: usize = 256;
+/// Maximum number of secrets from earlier states that are still masked.
+const MAX_FORMER_SECRETS: usize = 256;
 
 /// The log; cheap to clone.
 #[derive(Clone, Default)]
@@ -31,29 +31,27 @@ pub(crate) struct HostLog {
 #[derive(Default)]
 struct Ring {
     lines: VecDeque<HostLogLine>,
-    /// The number of the line after the newest.
+    /// Total number of lines logged.
     next: u64,
-    /// Those of the state.
+    /// Secrets of the current state.
     secrets: Vec<String>,
-    /// Those of states before, the newest first.
+    /// Secrets of earlier states, newest first.
     former: Vec<String>,
 }
 
-/// What a line is about.
+/// The replica and release that a line refers to.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct About {
-    /// Which replica.
+pub(crate) struct LogSubject {
     pub(crate) replica: Option<ReplicaId>,
-    /// Which release.
     pub(crate) release: Option<ReleaseId>,
 }
 
 impl HostLog {
-    /// Takes a line in.
-    pub(crate) fn push(&self, level: HostLogLevel, source: HostLogSource, about: About, text: &str) {
+    /// Appends a line.
+    pub(crate) fn push(&self, level: HostLogLevel, source: HostLogSource, subject: LogSubject, text: &str) {
         let mut ring = self.lock();
-        let text = ring.masked(text).chars().take(HOST_LOG_TEXT).collect();
-        let About { replica, release } = about;
+        let text = ring.masked(text).chars().take(MAX_HOST_LOG_CHARS).collect();
+        let LogSubject { replica, release } = subject;
         let line =
             HostLogLine { ts_us: wall_us(), level, source, replica_id: replica, release_id: release, text };
         ring.lines.push_back(line);
@@ -67,7 +65,7 @@ impl HostLog {
         }
     }
 
-    /// The lines from this number on, counted from 1; `None` when there are none.
+    /// Returns the lines from this 1-based number on, or `None` if there are none.
     pub(crate) fn since(&self, number: u64) -> Option<HostLogsTail> {
         let ring = self.lock();
         let first = ring.next + 1 - ring.lines.len() as u64;
@@ -77,14 +75,14 @@ impl HostLog {
         (!lines.is_empty()).then_some(HostLogsTail { seq, lines })
     }
 
-    /// Waits for a line that should go out at once.
+    /// Waits for a line that should be sent immediately.
     pub(crate) async fn urgent(&self) {
         self.urgent.notified().await;
     }
 
-    /// Masks the secrets of this state from now on, and these. What they replace is masked too, as far back as there is
-    /// room: a container may print its secret after it has been given another.
-    pub(crate) fn know(&self, state: &DesiredState, others: &[&str]) {
+    /// Sets the secrets to mask: those of `state`, and `others`. A bounded number of replaced secrets stay masked,
+    /// because a container may print its old secret after rotation.
+    pub(crate) fn set_secrets(&self, state: &DesiredState, others: &[&str]) {
         let mut secrets: Vec<String> = others.iter().map(|&other| other.to_owned()).collect();
         for file in state.files.iter().filter(|file| file.secret) {
             let content =
@@ -93,7 +91,7 @@ impl HostLog {
             secrets.extend(text.lines().map(|line| line.trim().to_owned()));
         }
         secrets.extend(state.registry.auth.iter().map(|auth| auth.password.expose().to_owned()));
-        secrets.retain(|secret| secret.len() >= SHORTEST_SECRET);
+        secrets.retain(|secret| secret.len() >= MIN_SECRET_LEN);
         secrets.sort_unstable();
         secrets.dedup();
         let mut ring = self.lock();
@@ -101,14 +99,14 @@ impl HostLog {
         former.append(&mut ring.former);
         for mut secret in former {
             let is_known = ring.secrets.contains(&secret) || ring.former.contains(&secret);
-            match is_known || ring.former.len() == FORMER_SECRETS {
+            match is_known || ring.former.len() == MAX_FORMER_SECRETS {
                 true => secret.zeroize(),
                 false => ring.former.push(secret),
             }
         }
     }
 
-    /// A text without known secrets.
+    /// Returns `text` with known secrets masked.
     pub(crate) fn masked(&self, text: &str) -> String {
         self.lock().masked(text)
     }
@@ -122,7 +120,7 @@ impl Ring {
     fn masked(&self, text: &str) -> String {
         let known = self.secrets.iter().chain(&self.former);
         let mut found: Vec<&String> = known.filter(|secret| text.contains(secret.as_str())).collect();
-        // A secret that holds another one is masked as a whole.
+        // Longest first, so that a secret containing another is fully masked.
         found.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         found.into_iter().fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))
     }
@@ -135,8 +133,8 @@ mod tests {
 
     use super::*;
 
-    fn say(log: &HostLog, text: &str) {
-        log.push(HostLogLevel::Error, HostLogSource::Agent, About::default(), text);
+    fn log_error(log: &HostLog, text: &str) {
+        log.push(HostLogLevel::Error, HostLogSource::Agent, LogSubject::default(), text);
     }
 
     #[test]
@@ -144,7 +142,7 @@ mod tests {
         let log = HostLog::default();
         assert_eq!(log.since(1), None);
         for number in 1..=700 {
-            say(&log, &format!("line {number}"));
+            log_error(&log, &format!("line {number}"));
         }
         let tail = log.since(1).unwrap();
         assert_eq!((tail.seq, tail.lines.len()), (201, 500));
@@ -170,18 +168,18 @@ mod tests {
     }
 
     #[test]
-    fn req_9_a_secret_is_masked_when_the_state_has_another_already() {
+    fn req_9_replaced_secrets_stay_masked() {
         let log = HostLog::default();
         for text in ["correct horse battery", "correct horse", "staple"] {
-            log.know(&with_secret(text), &[]);
+            log.set_secrets(&with_secret(text), &[]);
         }
         assert_eq!(log.masked("correct horse battery, correct horse, staple, horse"), "***, ***, ***, horse");
-        // As far back as there is room.
-        for number in 0..FORMER_SECRETS {
-            log.know(&with_secret(&format!("secret {number:04}")), &[]);
+        // Only up to the limit.
+        for number in 0..MAX_FORMER_SECRETS {
+            log.set_secrets(&with_secret(&format!("secret {number:04}")), &[]);
         }
         assert_eq!(log.masked("staple, secret 0000"), "***, ***");
-        log.know(&DesiredState::empty("e", 2), &[]);
+        log.set_secrets(&DesiredState::empty("e", 2), &[]);
         assert_eq!(log.masked("correct horse, staple, secret 0000"), "correct horse, staple, ***");
     }
 
@@ -189,8 +187,8 @@ mod tests {
     fn req_9_known_secrets_are_masked() {
         let log = HostLog::default();
         let state = with_secret("correct horse\nx\n");
-        log.know(&state, &["mst_host_token"]);
-        say(&log, "x: login with correct horse and mst_host_token failed");
+        log.set_secrets(&state, &["mst_host_token"]);
+        log_error(&log, "x: login with correct horse and mst_host_token failed");
         assert_eq!(log.since(1).unwrap().lines[0].text, "x: login with *** and *** failed");
     }
 }

@@ -1,6 +1,6 @@
-//! Who this host is (JOIN-5): keys and tokens in one file that only its owner reads. It is made before the first request,
-//! so that a join whose answer is lost can be repeated by the same machine (JOIN-8); and it is removed by `leave` only,
-//! never because a network or a server failed (R7).
+//! The host's identity (JOIN-5): keys and tokens in one owner-only file. It is created before the first request, so
+//! that a join with a lost response can be retried (JOIN-8). Only `leave` removes it, never a network or server failure
+//! (R7).
 
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,105 +10,90 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use host_proto::Secret;
 use host_proto::id::HostId;
-use host_proto::join::{JoinAnswer, MeshAddress, RegistryAddress, TrustAnchor};
+use host_proto::join::{JoinResponse, MeshAddress, RegistryAddress, TrustAnchor};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroize as _;
 
 use crate::atomic;
 
-/// The file's format.
+/// File format version.
 const FORMAT: u32 = 1;
 
-/// Who this host is.
+/// The contents of the identity file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     format: u32,
-    /// Made once, at random.
+    /// Random id, generated once.
     pub instance_id: String,
-    /// The private half of the WireGuard key, in base64; never leaves the host.
+    /// WireGuard private key in base64. Never leaves the host.
     wg_private_key: Secret,
-    /// What the state's copy on disk is encrypted with, in base64; not made from a token, since tokens change.
+    /// Encryption key of the state cache, in base64. Not derived from a token, since tokens rotate.
     cache_key: Secret,
-    /// What the join gave; none before.
+    /// Absent before the host has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub joined: Option<Joined>,
 }
 
-/// What a join gave, and what the sessions after it changed.
+/// Credentials and settings from the join, as updated by later sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joined {
-    /// Who the host is.
     pub host_id: HostId,
-    /// What people call it.
     pub name: String,
-    /// What it shows.
+    /// The current bearer token.
     pub host_token: Secret,
-    /// What it showed before the last rotation (TOKEN-3).
+    /// The token before the last rotation (TOKEN-3).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_token: Option<Secret>,
-    /// What the next hello shows (R12).
+    /// The secret to present in the next `hello` (R12).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_secret: Option<Secret>,
-    /// Where it connects.
+    /// The WebSocket URL.
     pub connect_url: String,
-    /// What the server's certificate is checked against.
+    /// Trust anchors for the server's certificate.
     pub trust_anchors: Vec<TrustAnchor>,
-    /// Its place in the mesh.
     pub mesh: MeshAddress,
-    /// Where images of the control plane's own come from.
+    /// The control plane's image registry.
     #[serde(default)]
     pub registry: RegistryAddress,
 }
 
-/// Why there is no identity to work with.
+/// An error from loading, saving or generating the identity.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The file is not there, or not joined.
+    /// The file is missing, or the host has not joined.
     #[error(
         "this machine has not joined yet; run the join command from `muster hosts add` or the console. If \
          it has joined and its identity file is not {}, pass --identity", path.display()
     )]
-    NotJoined {
-        /// Where it was looked for.
-        path: PathBuf,
-    },
+    NotJoined { path: PathBuf },
     /// The file cannot be read or written.
     #[error("the identity file {}", path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// The file is not one of ours, or was damaged. It is left as it is: a person has to look.
+    /// The file is corrupt. It is left unchanged for an operator to inspect.
     #[error("cannot read the identity file {}: {reason} at line {line}", path.display())]
-    Damaged {
-        /// Which.
+    Corrupt {
         path: PathBuf,
-        /// What is wrong; never what stands there.
+        /// The kind of error; never the file's contents.
         reason: &'static str,
-        /// Where.
         line: usize,
     },
-    /// A later version wrote it.
+    /// Written by a newer version.
     #[error("the identity file {} has format {format}, but this version supports {FORMAT}", path.display())]
-    Format {
-        /// Which.
-        path: PathBuf,
-        /// Its format.
-        format: u32,
-    },
-    /// The machine gives no random numbers.
+    Format { path: PathBuf, format: u32 },
+    /// The system's random number generator failed.
     #[error("cannot generate random bytes: {0}")]
     Random(String),
 }
 
 impl Identity {
-    /// A new one, for a machine that never tried to join.
+    /// Generates a new identity.
     ///
     /// # Errors
-    /// When the machine gives no random numbers.
+    /// If the system's random number generator fails.
     pub fn generate() -> Result<Self, IdentityError> {
         let mut id = random::<16>()?;
         // A version 4 UUID.
@@ -138,7 +123,7 @@ impl Identity {
             Err(source) => return Err(IdentityError::File { path: path.to_owned(), source }),
         };
         let text = Secret::new(text);
-        let identity: Self = serde_json::from_str(text.expose()).map_err(|error| IdentityError::Damaged {
+        let identity: Self = serde_json::from_str(text.expose()).map_err(|error| IdentityError::Corrupt {
             path: path.to_owned(),
             reason: if error.is_data() { "a field is missing or has the wrong type" } else { "invalid JSON" },
             line: error.line(),
@@ -146,26 +131,26 @@ impl Identity {
         if identity.format != FORMAT {
             return Err(IdentityError::Format { path: path.to_owned(), format: identity.format });
         }
-        // Somebody may have restored it from a backup with other permissions.
+        // A restore from backup may have changed the permissions.
         let _ = std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600));
         Ok(Some(identity))
     }
 
-    /// Reads the file of a machine that joined.
+    /// Reads the identity of a joined host.
     ///
     /// # Errors
-    /// [`IdentityError::NotJoined`] when it did not.
+    /// `IdentityError::NotJoined` if it has not joined.
     pub fn read_joined(path: &Path) -> Result<(Self, Joined), IdentityError> {
-        let none = || IdentityError::NotJoined { path: path.to_owned() };
-        let identity = Self::read(path)?.ok_or_else(none)?;
-        let joined = identity.joined.clone().ok_or_else(none)?;
+        let not_joined = || IdentityError::NotJoined { path: path.to_owned() };
+        let identity = Self::read(path)?.ok_or_else(not_joined)?;
+        let joined = identity.joined.clone().ok_or_else(not_joined)?;
         Ok((identity, joined))
     }
 
-    /// Writes the file, durably.
+    /// Writes the file durably.
     ///
     /// # Errors
-    /// When the disk does not take it; the old file is there then.
+    /// If the write fails. The old file is then still in place.
     pub fn write(&self, path: &Path) -> Result<(), IdentityError> {
         let failed = |source| IdentityError::File { path: path.to_owned(), source };
         let mut text = serde_json::to_vec_pretty(self).map_err(|error| failed(error.into()))?;
@@ -175,9 +160,9 @@ impl Identity {
         written
     }
 
-    /// The public half of the WireGuard key, in base64.
+    /// Returns the WireGuard public key in base64.
     pub fn wg_public_key(&self) -> String {
-        let mut bytes = key_of(&self.wg_private_key);
+        let mut bytes = decode_key(&self.wg_private_key);
         let public = x25519_dalek::PublicKey::from(&x25519_dalek::StaticSecret::from(bytes));
         bytes.zeroize();
         BASE64_STANDARD.encode(public.as_bytes())
@@ -197,29 +182,29 @@ impl Identity {
         })
     }
 
-    /// What the state's copy on disk is encrypted with.
+    /// Returns the encryption key of the state cache.
     pub fn cache_key(&self) -> [u8; 32] {
-        key_of(&self.cache_key)
+        decode_key(&self.cache_key)
     }
 
-    /// Takes in what a join gave.
-    pub fn join(&mut self, answer: JoinAnswer) {
+    /// Stores the result of a join.
+    pub fn join(&mut self, response: JoinResponse) {
         self.joined = Some(Joined {
-            host_id: answer.host_id,
-            name: answer.name,
-            host_token: answer.host_token,
+            host_id: response.host_id,
+            name: response.name,
+            host_token: response.host_token,
             previous_token: None,
             session_secret: None,
-            connect_url: answer.connect_url,
-            trust_anchors: answer.trust_anchors,
-            mesh: answer.mesh,
-            registry: answer.registry,
+            connect_url: response.connect_url,
+            trust_anchors: response.trust_anchors,
+            mesh: response.mesh,
+            registry: response.registry,
         });
     }
 }
 
-/// A damaged key is a key that fits nothing: what it should open is set aside then.
-fn key_of(text: &Secret) -> [u8; 32] {
+/// A corrupt key decodes to zeros and decrypts nothing, so the cache is then quarantined.
+fn decode_key(text: &Secret) -> [u8; 32] {
     let mut bytes = BASE64_STANDARD.decode(text.expose()).unwrap_or_default();
     let key = bytes.as_slice().try_into().unwrap_or_default();
     bytes.zeroize();
@@ -238,24 +223,24 @@ mod tests {
 
     #[test]
     fn join_5_the_identity_is_written_whole_with_mode_0600_and_reads_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("etc/agent.json");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("etc/agent.json");
         assert_eq!(Identity::read(&path).unwrap(), None);
         assert!(matches!(Identity::read_joined(&path), Err(IdentityError::NotJoined { .. })));
         let identity = Identity::generate().unwrap();
         identity.write(&path).unwrap();
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-        let back = Identity::read(&path).unwrap().unwrap();
-        assert_eq!(back, identity);
-        assert_eq!(back.wg_public_key(), identity.wg_public_key());
-        assert_ne!(back.wg_public_key(), Identity::generate().unwrap().wg_public_key());
+        let loaded = Identity::read(&path).unwrap().unwrap();
+        assert_eq!(loaded, identity);
+        assert_eq!(loaded.wg_public_key(), identity.wg_public_key());
+        assert_ne!(loaded.wg_public_key(), Identity::generate().unwrap().wg_public_key());
         assert!(!format!("{identity:?}").contains(identity.cache_key.expose()));
     }
 
     #[test]
-    fn a_damaged_identity_is_left_as_it_is_and_not_quoted() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("agent.json");
+    fn corrupt_identity_is_left_unchanged_and_not_quoted() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("agent.json");
         std::fs::write(&path, "{\"format\": 1,\n\"wg_private_key\": [\"hunter2\"]}").unwrap();
         let error = Identity::read(&path).unwrap_err().to_string();
         assert!(error.contains("line 2") && !error.contains("hunter2"), "{error}");
@@ -263,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_public_key_is_that_of_wireguard() {
+    fn public_key_is_a_wireguard_key() {
         let mut identity = Identity::generate().unwrap();
         // RFC 7748, section 6.1.
         let private = "77076d0a7318a57d3c16c17251b26645b25ab8a7e1bb0bd4bc5b4bd7d4bf8c1e";

@@ -1,5 +1,5 @@
-//! Which images were pulled for which release and when builds ran, and what of that goes when the disk gets full (R43).
-//! An engine cannot label pulled images or cache records, so whatever is not on this list is never touched.
+//! Tracks pulled images and build times, and garbage-collects images and build cache when the disk fills (R43). The
+//! engine cannot label pulled images or cache records, so anything not tracked here is never removed.
 
 mod collector;
 
@@ -14,18 +14,19 @@ use host_proto::DesiredState;
 use host_proto::desired::{DesiredRun, Gc, Image, ReplicaSpec};
 use host_proto::id::ReplicaId;
 use host_proto::image_check::ImageChecked;
-use reconcile::Trouble;
-use reconcile::images::{Fullness, Used, garbage, pull_name};
+use reconcile::StepError;
+use reconcile::images::{ImageDiskUsage, ImageUsage, gc_candidates, pull_name};
 use serde::{Deserialize, Serialize};
 
 use crate::atomic;
 
-/// So many uses and builds are remembered; the oldest are forgotten first, and their images and cache stay.
-const MOST: usize = 4_096;
+/// Maximum number of tracked usages and of builds. The oldest are dropped first, and their images and cache are then
+/// never collected.
+const MAX_RECORDS: usize = 4_096;
 /// Cache records that were last used within one such period are removed together.
 const CACHE_BATCH_MS: u64 = 5_000;
 
-/// The list, shared by those who add to it and those who clear up.
+/// The persistent record of pulls and builds, shared by the tasks that update it and collect garbage.
 #[derive(Debug, Clone)]
 pub(crate) struct Images {
     path: PathBuf,
@@ -39,13 +40,13 @@ struct List {
     pulled: BTreeSet<String>,
     /// The names by which each ID was pulled.
     names: BTreeMap<String, BTreeSet<String>>,
-    used: Vec<Used>,
+    used: Vec<ImageUsage>,
     /// When each build started and ended, in milliseconds since 1970.
     builds: Vec<(u64, u64)>,
 }
 
 impl Images {
-    /// The list in this file. One that cannot be read is begun anew: what was on it stays on the disk.
+    /// Loads the record. An unreadable file is reset, and the images that it listed are never collected.
     pub(crate) fn open(path: PathBuf) -> Self {
         let list = match std::fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
@@ -62,24 +63,24 @@ impl Images {
         Self { path, list: Arc::new(Mutex::new(list)) }
     }
 
-    /// An image was pulled for a replica of ours. It is written down with its first use.
-    fn pulled(&self, id: &str, name: &str) {
+    /// Records a pull for a managed replica. It is persisted with the image's first use.
+    fn record_pull(&self, id: &str, name: &str) {
         let mut list = self.lock();
         list.pulled.insert(id.to_owned());
         list.names.entry(id.to_owned()).or_default().insert(name.to_owned());
     }
 
-    /// The cache records that were created between these times are ours.
-    fn built(&self, from_ms: u64, to_ms: u64) {
+    /// Records a build. Cache records created in this interval belong to Muster.
+    fn record_build(&self, from_ms: u64, to_ms: u64) {
         let mut list = self.lock();
         list.builds.push((from_ms, to_ms));
-        let surplus = list.builds.len().saturating_sub(MOST);
+        let surplus = list.builds.len().saturating_sub(MAX_RECORDS);
         list.builds.drain(..surplus);
         self.save(&list);
     }
 
-    /// The replicas of a state use the images with these IDs. Writes, and only when a use is new.
-    fn note(&self, state: &DesiredState, ids: &BTreeMap<&ReplicaId, &str>, now_ms: u64) {
+    /// Records that the state's replicas use the images with these ids. Writes only if a usage is new.
+    fn record_usage(&self, state: &DesiredState, ids: &BTreeMap<&ReplicaId, &str>, now_ms: u64) {
         let mut list = self.lock();
         let before = list.used.len();
         let running = state
@@ -90,15 +91,15 @@ impl Images {
             names(&spec.image).into_iter().chain(ids.get(&spec.replica_id).map(|id| (*id).to_owned()))
         };
         for (spec, image) in running.flat_map(|spec| keys(spec).map(move |key| (spec, key))) {
-            let same = |used: &&Used| used.image == image && used.release_id == spec.release_id;
+            let same = |used: &&ImageUsage| used.image == image && used.release_id == spec.release_id;
             if !list.pulled.contains(&image) || list.used.iter().any(|used| same(&used)) {
                 continue;
             }
             let (service_id, release_id) = (spec.service_id.clone(), spec.release_id.clone());
-            list.used.push(Used { image, service_id, release_id, used_at_ms: now_ms });
+            list.used.push(ImageUsage { image, service_id, release_id, used_at_ms: now_ms });
         }
         let new = list.used.len() > before;
-        let surplus = list.used.len().saturating_sub(MOST);
+        let surplus = list.used.len().saturating_sub(MAX_RECORDS);
         for used in list.used.drain(..surplus).collect::<Vec<_>>() {
             if list.used.iter().all(|it| it.image != used.image) {
                 list.pulled.remove(&used.image);
@@ -110,60 +111,64 @@ impl Images {
         }
     }
 
-    /// Removes what nobody needs, the longest unused first, until the disk has room again; how many went.
+    /// Removes unused images, least recently used first, until disk usage is below the low threshold. Returns how many
+    /// were removed.
     async fn sweep(
         &self,
         (gc, needed): (Gc, BTreeSet<String>),
         now_ms: u64,
-        shelf: &mut impl Shelf,
+        store: &mut impl ImageStore,
     ) -> usize {
-        let Some(full) = shelf.fullness() else { return 0 };
-        let chosen = garbage(&gc, &self.lock().used, &needed, full, now_ms);
-        let mut gone = 0;
-        for image in chosen {
-            if !is_above(shelf, gc.disk_low_pct) {
+        let Some(usage) = store.disk_usage() else { return 0 };
+        let candidates = gc_candidates(&gc, &self.lock().used, &needed, usage, now_ms);
+        let mut removed_count = 0;
+        for image in candidates {
+            if !is_above(store, gc.disk_low_pct) {
                 break;
             }
             let names = self.lock().names.get(&image).cloned().unwrap_or_else(|| [image.clone()].into());
-            match shelf.remove(&image, &names).await {
+            match store.remove(&image, &names).await {
                 Ok(()) => {
-                    tracing::info!("removed unused image {image}: disk usage was {} %", full.bytes_pct);
+                    tracing::info!("removed unused image {image}: disk usage was {} %", usage.bytes_pct);
                     self.forget(&image);
-                    gone += 1;
+                    removed_count += 1;
                 }
-                // A container of somebody else uses it.
-                Err(trouble) => tracing::debug!("cannot remove image {image}: {trouble}"),
+                // A foreign container uses it.
+                Err(error) => tracing::debug!("cannot remove image {image}: {error}"),
             }
         }
-        gone
+        removed_count
     }
 
-    /// Removes the cache of our builds, the longest unused first, until the disk has room again.
-    async fn sweep_cache(&self, gc: Gc, now_ms: u64, shelf: &mut impl Shelf) -> Result<(), Trouble> {
+    /// Removes Muster's build cache, least recently used first, until disk usage is below the low threshold.
+    async fn sweep_cache(&self, gc: Gc, now_ms: u64, store: &mut impl ImageStore) -> Result<(), StepError> {
         let builds = self.lock().builds.clone();
-        if builds.is_empty() || !is_above(shelf, gc.disk_low_pct) {
+        if builds.is_empty() || !is_above(store, gc.disk_low_pct) {
             return Ok(());
         }
-        let made = |(from, to): &(u64, u64), record: &CacheRecord| (*from..=*to).contains(&record.created_ms);
-        let mut records = shelf.cache().await?;
-        records.retain(|record| builds.iter().any(|build| made(build, record)));
-        self.lock().builds.retain(|it| !builds.contains(it) || records.iter().any(|record| made(it, record)));
+        let created_by =
+            |(from, to): &(u64, u64), record: &CacheRecord| (*from..=*to).contains(&record.created_ms);
+        let mut records = store.cache().await?;
+        records.retain(|record| builds.iter().any(|build| created_by(build, record)));
+        self.lock()
+            .builds
+            .retain(|it| !builds.contains(it) || records.iter().any(|record| created_by(it, record)));
         records.retain(|it| now_ms.saturating_sub(it.used_ms) >= gc.min_age_ms);
         records.sort_by_key(|it| it.used_ms);
-        // A record stays while a newer one builds on it, so it is named again with the next batch.
+        // A record cannot be removed while a newer one depends on it, so retry it with the next batch.
         let mut due = Vec::new();
-        let mut gone = 0;
+        let mut removed_count = 0;
         for batch in records.chunk_by(|a, b| a.used_ms / CACHE_BATCH_MS == b.used_ms / CACHE_BATCH_MS) {
             due.extend(batch.iter().map(|it| it.id.clone()));
-            let removed = shelf.remove_cache(&due).await?;
+            let removed = store.remove_cache(&due).await?;
             due.retain(|id| !removed.contains(id));
-            gone += removed.len();
-            if !is_above(shelf, gc.disk_low_pct) {
+            removed_count += removed.len();
+            if !is_above(store, gc.disk_low_pct) {
                 break;
             }
         }
-        if gone > 0 {
-            tracing::info!("removed {gone} build cache records to free disk space");
+        if removed_count > 0 {
+            tracing::info!("removed {removed_count} build cache records to free disk space");
         }
         Ok(())
     }
@@ -176,8 +181,8 @@ impl Images {
         self.save(&list);
     }
 
-    /// When it cannot be written, as on a full disk, the next change tries again; what it lacks then stays on the disk. The
-    /// list is held meanwhile, so that an older one never replaces a newer one.
+    /// A failed write, as on a full disk, is retried on the next change; at worst some images are never collected. The
+    /// lock is held during the write, so an older list never overwrites a newer one.
     fn save(&self, list: &List) {
         let text = serde_json::to_vec(list).unwrap_or_default();
         if let Err(error) = atomic::replace(&self.path, &[&text]) {
@@ -192,7 +197,7 @@ impl Images {
 
 /// Answers `image_check`.
 pub(crate) async fn check(parts: crate::logs::Parts, re: Option<String>, image: String) {
-    let (engine, desired) = (parts.engine.borrow().clone(), parts.seen.borrow().desired.clone());
+    let (engine, desired) = (parts.engine.borrow().clone(), parts.snapshot.borrow().desired.clone());
     let found = match engine.zip(desired) {
         Some((engine, desired)) => {
             engine.remote_digest(&image, &desired.registry).await.map_err(|it| it.text)
@@ -200,33 +205,34 @@ pub(crate) async fn check(parts: crate::logs::Parts, re: Option<String>, image: 
         None => Err("the container engine is not responding".to_owned()),
     };
     let checked = ImageChecked { image, digest: found.clone().ok(), error: found.err().unwrap_or_default() };
-    parts.link.answer(re, host_proto::ToServer::ImageChecked(checked));
+    parts.link.respond(re, host_proto::ToServer::ImageChecked(checked));
 }
 
 /// Where images and the build cache are stored.
-trait Shelf: Send {
-    /// How full its disk is; `None` when that cannot be seen.
-    fn fullness(&mut self) -> Option<Fullness>;
+trait ImageStore: Send {
+    /// Returns the disk usage, or `None` if it is unavailable.
+    fn disk_usage(&mut self) -> Option<ImageDiskUsage>;
 
     /// Removes an image that nothing uses and that was pulled by these names.
     fn remove(
         &mut self,
         image: &str,
         names: &BTreeSet<String>,
-    ) -> impl Future<Output = Result<(), Trouble>> + Send;
+    ) -> impl Future<Output = Result<(), StepError>> + Send;
 
     /// Lists the whole build cache.
-    fn cache(&mut self) -> impl Future<Output = Result<Vec<CacheRecord>, Trouble>> + Send;
+    fn cache(&mut self) -> impl Future<Output = Result<Vec<CacheRecord>, StepError>> + Send;
 
     /// Removes those of these cache records that nothing needs, and returns their IDs.
-    fn remove_cache(&mut self, ids: &[String]) -> impl Future<Output = Result<Vec<String>, Trouble>> + Send;
+    fn remove_cache(&mut self, ids: &[String])
+    -> impl Future<Output = Result<Vec<String>, StepError>> + Send;
 }
 
-fn is_above(shelf: &mut impl Shelf, percent: u8) -> bool {
-    shelf.fullness().is_some_and(|it| it.bytes_pct.max(it.inodes_pct) >= percent)
+fn is_above(store: &mut impl ImageStore, percent: u8) -> bool {
+    store.disk_usage().is_some_and(|it| it.bytes_pct.max(it.inodes_pct) >= percent)
 }
 
-/// The images of a state, whatever its replicas shall do.
+/// Returns the images of all replicas in a state, whether or not they should run.
 fn needed(state: &DesiredState) -> BTreeSet<String> {
     state.replicas.iter().flat_map(|spec| names(&spec.image)).collect()
 }

@@ -1,12 +1,12 @@
-//! How this machine becomes a host (JOIN-2): one request over HTTPS to a server whose authority is pinned (JOIN-10). Keys
-//! are on the disk before it, so that it can be repeated when its answer is lost (JOIN-8).
+//! Joins this machine as a host (JOIN-2) with one HTTPS request to a server whose CA is pinned (JOIN-10). The keys are
+//! persisted first, so that the request can be retried if the response is lost (JOIN-8).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use host_proto::Secret;
-use host_proto::join::{JOIN_PATH, JoinAnswer, JoinError, JoinRequest, TrustAnchor};
+use host_proto::join::{JOIN_PATH, JoinError, JoinRequest, JoinResponse, TrustAnchor};
 use host_proto::message::Facts;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -16,92 +16,86 @@ use crate::dial::{Connection, Endpoint};
 use crate::identity::{Identity, IdentityError, Joined};
 use crate::options::Options;
 use crate::socket::problem;
-use crate::trust::{self, BadTrust};
+use crate::trust::{self, TrustError};
 
-/// The whole request.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Longest answer that is read.
-const MAX_ANSWER: usize = 1024 * 1024;
+/// Timeout for the whole request.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum response size in bytes.
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
 
-/// What a join needs.
+/// Options for `join`.
 #[derive(Debug, Clone)]
 pub struct JoinOptions {
-    /// Where the agent keeps its things.
+    /// The agent's paths and settings.
     pub agent: Options,
     /// The control plane: `https://cp.example:5050`.
     pub server: String,
-    /// What the operator was shown; works once.
+    /// The single-use join token.
     pub token: Secret,
-    /// What the server's certificate is checked against: what the command that was pasted carries.
+    /// Trust anchors for the server's certificate, from the join command.
     pub trust: Vec<TrustAnchor>,
-    /// The name that the host would like; its hostname when absent.
+    /// The requested host name. Defaults to the hostname.
     pub name: Option<String>,
 }
 
-/// Why this machine did not become a host.
+/// Why a join failed.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinFailure {
-    /// It is one already.
+    /// The machine has already joined.
     #[error("this machine already joined as host {name}; run `muster agent leave` first")]
-    Already {
-        /// Its name.
-        name: String,
-    },
+    AlreadyJoined { name: String },
     /// Its identity cannot be read or written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Nothing tells it from other machines.
+    /// The machine id cannot be read.
     #[error("the machine-id {}", path.display())]
     MachineId {
-        /// Where it should be.
         path: std::path::PathBuf,
-        /// Why it is not.
         #[source]
         source: std::io::Error,
     },
-    /// The server's certificate cannot be checked.
+    /// The trust anchors are invalid.
     #[error(transparent)]
-    Trust(#[from] BadTrust),
-    /// The server cannot be reached. Nothing is lost: the same command works again.
+    Trust(#[from] TrustError),
+    /// The server is unreachable. The same command can be retried.
     #[error("cannot reach the control plane: {0}")]
     Unreachable(String),
-    /// The server said no.
-    #[error("{}", refusal(*code, said))]
+    /// The server rejected the join.
+    #[error("{}", refusal_message(*code, message))]
     Refused {
-        /// Why.
         code: JoinError,
-        /// In its words.
-        said: String,
+        /// The server's error message.
+        message: String,
     },
-    /// The server said something else.
-    #[error("the control plane returned {status}: {said}")]
+    /// The server sent an unexpected response.
+    #[error("the control plane returned {status}: {message}")]
     Unexpected {
         /// The HTTP status.
         status: u16,
-        /// In its words.
-        said: String,
+        /// The server's error message.
+        message: String,
     },
 }
 
-/// Becomes a host, or says why not. A second call after a lost answer asks for the same again.
+/// Joins this machine as a host. Calling it again after a lost response repeats the same request.
 ///
 /// # Errors
-/// See [`JoinFailure`].
+/// See `JoinFailure`.
 pub async fn join(options: &JoinOptions) -> Result<Joined, JoinFailure> {
     let agent = &options.agent;
     let mut identity = match Identity::read(&agent.identity)? {
         Some(Identity { joined: Some(joined), .. }) => {
-            return Err(JoinFailure::Already { name: joined.name });
+            return Err(JoinFailure::AlreadyJoined { name: joined.name });
         }
-        Some(begun) => begun,
+        Some(existing) => existing,
         None => Identity::generate()?,
     };
     let machine_id = agent
         .read_machine_id()
         .map_err(|source| JoinFailure::MachineId { path: agent.machine_id.clone(), source })?;
     let tls = trust::client_config(&options.trust)?;
-    let endpoint = Endpoint::new(&options.server).map_err(JoinFailure::Unreachable)?.at(JOIN_PATH);
-    // Before the request: what it says must still be true after a crash.
+    let endpoint = Endpoint::new(&options.server).map_err(JoinFailure::Unreachable)?.with_path(JOIN_PATH);
+    // Persist the keys first, so that they survive a crash during the request.
     identity.write(&agent.identity)?;
     let request = JoinRequest {
         join_token: options.token.clone(),
@@ -112,24 +106,27 @@ pub async fn join(options: &JoinOptions) -> Result<Joined, JoinFailure> {
         facts: machine_facts(agent).await,
         requested_name: options.name.clone(),
     };
-    let asked = tokio::time::timeout(PATIENCE, ask(&endpoint, &tls, &request)).await;
-    let mut answer = asked.map_err(|_| {
-        JoinFailure::Unreachable(format!("{endpoint} did not respond within {} seconds", PATIENCE.as_secs()))
+    let result = tokio::time::timeout(JOIN_TIMEOUT, send_join_request(&endpoint, &tls, &request)).await;
+    let mut joined_response = result.map_err(|_| {
+        JoinFailure::Unreachable(format!(
+            "{endpoint} did not respond within {} seconds",
+            JOIN_TIMEOUT.as_secs()
+        ))
     })??;
-    if answer.trust_anchors.is_empty() {
-        answer.trust_anchors.clone_from(&options.trust);
+    if joined_response.trust_anchors.is_empty() {
+        joined_response.trust_anchors.clone_from(&options.trust);
     }
-    identity.join(answer);
+    identity.join(joined_response);
     identity.write(&agent.identity)?;
-    let none = || IdentityError::NotJoined { path: agent.identity.clone() };
-    identity.joined.ok_or_else(|| JoinFailure::Identity(none()))
+    let not_joined = || IdentityError::NotJoined { path: agent.identity.clone() };
+    identity.joined.ok_or_else(|| JoinFailure::Identity(not_joined()))
 }
 
-async fn ask(
+async fn send_join_request(
     endpoint: &Endpoint,
     tls: &Arc<ClientConfig>,
     request: &JoinRequest,
-) -> Result<JoinAnswer, JoinFailure> {
+) -> Result<JoinResponse, JoinFailure> {
     let body = serde_json::to_vec(request).map_err(|error| JoinFailure::Unreachable(error.to_string()))?;
     let mut connection = Connection::open(endpoint, tls).await.map_err(JoinFailure::Unreachable)?;
     let request = Request::post(endpoint.target())
@@ -146,27 +143,27 @@ async fn ask(
         let code = serde_json::from_value(serde_json::Value::String(problem.code.clone()));
         return Err(match code {
             Ok(JoinError::Unknown) | Err(_) => {
-                JoinFailure::Unexpected { status: status.as_u16(), said: problem.words() }
+                JoinFailure::Unexpected { status: status.as_u16(), message: problem.message() }
             }
-            Ok(code) => JoinFailure::Refused { code, said: problem.words() },
+            Ok(code) => JoinFailure::Refused { code, message: problem.message() },
         });
     }
-    let body = Limited::new(response.into_body(), MAX_ANSWER).collect().await;
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
     let bytes = body.map_err(|error| JoinFailure::Unreachable(error.to_string()))?.to_bytes();
     serde_json::from_slice(&bytes).map_err(|_| JoinFailure::Unexpected {
         status: status.as_u16(),
-        said: "invalid join response".to_owned(),
+        message: "invalid join response".to_owned(),
     })
 }
 
-/// What the machine is; the engine's part follows with the first connection.
+/// Returns the machine's facts. The engine's facts follow with the first connection.
 async fn machine_facts(options: &Options) -> Facts {
     let options = options.clone();
     tokio::task::spawn_blocking(move || crate::machine::facts(&options, None)).await.unwrap_or_default()
 }
 
-/// The server's own words, which say what is wrong, and what to do about it.
-fn refusal(code: JoinError, said: &str) -> String {
+/// Appends advice on how to fix the error to the server's message.
+fn refusal_message(code: JoinError, message: &str) -> String {
     let advice = match code {
         JoinError::JoinTokenInvalid | JoinError::JoinTokenExpired => {
             "generate a new join command with `muster hosts add`"
@@ -180,5 +177,5 @@ fn refusal(code: JoinError, said: &str) -> String {
         JoinError::RateLimited => "try again in a minute",
         JoinError::Unknown => "the control plane refused the request",
     };
-    format!("{said}; {advice}")
+    format!("{message}; {advice}")
 }

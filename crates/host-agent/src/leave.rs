@@ -1,12 +1,13 @@
-//! How a machine stops being a host. Containers keep running unless their removal is asked for; then only those with this
-//! host's label are removed, and never a volume. The identity goes last, so that a leave that broke off can be repeated.
+//! Removes this machine from its control plane. Containers keep running unless their removal is requested; even then
+//! only those with this host's label are removed, and never volumes. The identity is deleted last, so that an
+//! interrupted leave can be retried.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use host_drivers::docker::{Engine, EngineOptions, FilePlaces, Look, Observer};
+use host_drivers::docker::{Engine, EngineOptions, FileDirs, ObserveRequest, Observer};
 use host_drivers::files::release;
 use host_drivers::netd;
 use host_drivers::nft::{Iptables, Nft, Program};
@@ -14,7 +15,7 @@ use host_proto::DesiredState;
 use host_proto::id::HostId;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use reconcile::{Action, Trouble};
+use reconcile::{Action, StepError};
 
 use crate::cache::Cache;
 use crate::identity::{Identity, IdentityError};
@@ -23,78 +24,72 @@ use crate::options::Options;
 use crate::status::status;
 use crate::units;
 
-/// How long an agent may take to end.
-const END_WITHIN: Duration = Duration::from_secs(10);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// How long to wait for a process to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What was done.
+/// The result of `leave`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Left {
-    /// Containers that were removed.
+pub struct LeaveSummary {
+    /// Number of removed containers.
     pub containers: usize,
-    /// Networks that were removed.
+    /// Number of removed networks.
     pub networks: usize,
-    /// Names of volumes that are left: their data is nobody's to delete but a person's.
+    /// Names of the remaining volumes. Only an operator deletes their data.
     pub volumes: Vec<String>,
 }
 
-/// Why a machine is still a host.
+/// Why `leave` failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LeaveError {
-    /// It is none.
+    /// The identity cannot be read, or the machine has not joined.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The agent does not end.
+    /// The agent did not exit.
     #[error("the agent (process {pid}) did not exit; stop it and try again")]
-    StillRunning {
-        /// Its process.
-        pid: u32,
-    },
-    /// systemd did not let go.
+    StillRunning { pid: u32 },
+    /// A systemd unit could not be removed.
     #[error(transparent)]
     Unit(#[from] units::UnitError),
-    /// The engine refused.
-    #[error("{what}: {trouble}")]
+    /// An engine request failed.
+    #[error("{object}: {error}")]
     Engine {
-        /// What was to be removed.
-        what: String,
-        /// Why it was not.
-        trouble: Trouble,
+        /// The object that was being removed.
+        object: String,
+        error: StepError,
     },
-    /// A file of ours.
+    /// A file could not be removed.
     #[error("{}", path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
 }
 
-/// Stops the agent, removes what is asked for, and forgets who this host was.
+/// Stops the agent, removes containers if requested, and deletes the host's identity.
 ///
 /// # Errors
-/// See [`LeaveError`]. The identity is there until everything else is done.
-pub async fn leave(options: &Options, remove_containers: bool) -> Result<Left, LeaveError> {
+/// See `LeaveError`. The identity is kept until everything else has succeeded.
+pub async fn leave(options: &Options, remove_containers: bool) -> Result<LeaveSummary, LeaveError> {
     let (identity, joined) = Identity::read_joined(&options.identity)?;
     let [boot, netd, agent] = units::UNITS;
-    // Its unit first, or systemd starts it again.
+    // Remove the unit first, or systemd restarts the agent.
     units::remove(&[agent]).await?;
     stop_agent(options).await?;
-    let mut left = Left::default();
-    // Without containers there is nothing that the rest is for.
+    let mut summary = LeaveSummary::default();
+    // Without containers, the remaining infrastructure is not needed.
     if remove_containers || !has_containers(options, &joined.host_id).await {
-        left = remove_ours(options, &joined.host_id).await?;
-        // Names, ports and rules are for containers that are gone now.
+        summary = remove_managed(options, &joined.host_id).await?;
+        // DNS, ports and firewall rules only served the removed containers.
         units::remove(&[netd, boot]).await?;
-        close_net(options).await;
-        // Only now: it keeps a clone's netd out of the mesh.
+        teardown_net(options).await;
+        // Remove the marker only now, because it keeps a clone's netd out of the mesh.
         let _ = std::fs::remove_file(options.refused_marker());
         let secrets = options.secrets();
         release(&secrets).map_err(|source| LeaveError::File { path: secrets.clone(), source })?;
-        for folder in [options.files(), secrets] {
-            remove_folder(&folder)?;
+        for dir in [options.files(), secrets] {
+            remove_dir(&dir)?;
         }
     }
     // The permissions were for this control plane, not for the next one.
@@ -107,39 +102,39 @@ pub async fn leave(options: &Options, remove_containers: bool) -> Result<Left, L
     cache.remove().map_err(|source| LeaveError::File { path: options.cache(), source })?;
     std::fs::remove_file(&options.identity)
         .map_err(|source| LeaveError::File { path: options.identity.clone(), source })?;
-    Ok(left)
+    Ok(summary)
 }
 
-/// Ends what serves the containers of a host that has none: names, ports and the firewall's table. Whether that was so; the
-/// machine stays a host.
+/// Stops netd and removes the firewall table if the host has no containers. Returns whether it did. The machine stays
+/// joined.
 ///
 /// # Errors
-/// See [`LeaveError`]: the identity or the engine.
-pub async fn rest(options: &Options) -> Result<bool, LeaveError> {
+/// If the identity cannot be read or the engine fails.
+pub async fn stop_net_if_idle(options: &Options) -> Result<bool, LeaveError> {
     let (_, joined) = Identity::read_joined(&options.identity)?;
     let engine = engine(options, &joined.host_id).await?;
-    let actual = Observer::new(engine).observe(None, &lists()).await;
-    if !known(actual.containers, "containers")?.is_empty() {
+    let actual = Observer::new(engine).observe(None, &list_request()).await;
+    if !require_observed(actual.containers, "containers")?.is_empty() {
         return Ok(false);
     }
-    close_net(options).await;
+    teardown_net(options).await;
     Ok(true)
 }
 
-/// Whether there are containers of ours, or nobody knows.
+/// Whether managed containers exist. Returns `true` if that is unknown.
 async fn has_containers(options: &Options, host: &HostId) -> bool {
     let Ok(engine) = engine(options, host).await else { return true };
-    let actual = Observer::new(engine).observe(None, &lists()).await;
+    let actual = Observer::new(engine).observe(None, &list_request()).await;
     actual.containers.known().is_none_or(|found| !found.is_empty())
 }
 
-/// What is looked at: what there is of ours.
-fn lists() -> Look {
-    Look { lists: true, ..Look::default() }
+/// Returns an observation request that lists the managed objects.
+fn list_request() -> ObserveRequest {
+    ObserveRequest { refresh_lists: true, ..ObserveRequest::default() }
 }
 
-/// Names, ports and rules.
-async fn close_net(options: &Options) {
+/// Stops netd, and removes the mesh interface and the firewall rules.
+async fn teardown_net(options: &Options) {
     stop_netd(options).await;
     if let Err(error) = host_drivers::mesh::remove().await {
         tracing::warn!("cannot remove the mesh interface and its routes: {error}");
@@ -156,7 +151,7 @@ async fn engine(options: &Options, host: &HostId) -> Result<Arc<Engine>, LeaveEr
     let engine = Engine::connect(EngineOptions {
         socket: options.docker.clone(),
         host: host.clone(),
-        files: FilePlaces { files: options.files(), secrets: options.secrets() },
+        files: FileDirs { files: options.files(), secrets: options.secrets() },
         allow_host_paths: Vec::new(),
         host_access_file: None,
         program: None,
@@ -164,75 +159,75 @@ async fn engine(options: &Options, host: &HostId) -> Result<Arc<Engine>, LeaveEr
     Ok(Arc::new(engine.await.map_err(failed("the container engine"))?))
 }
 
-fn failed(what: &str) -> impl FnOnce(Trouble) -> LeaveError {
-    let what = what.to_owned();
-    move |trouble| LeaveError::Engine { what, trouble }
+fn failed(object: &str) -> impl FnOnce(StepError) -> LeaveError {
+    let object = object.to_owned();
+    move |error| LeaveError::Engine { object, error }
 }
 
 async fn stop_agent(options: &Options) -> Result<(), LeaveError> {
     let Some(running) = status(options)?.running else { return Ok(()) };
-    if end(running.pid).await { Ok(()) } else { Err(LeaveError::StillRunning { pid: running.pid }) }
+    if terminate(running.pid).await { Ok(()) } else { Err(LeaveError::StillRunning { pid: running.pid }) }
 }
 
 async fn stop_netd(options: &Options) {
     if let Ok(status) = netd::Client::new(options.netd_socket()).status().await
-        && !end(status.pid).await
+        && !terminate(status.pid).await
     {
         tracing::warn!("netd (process {}) did not exit", status.pid);
     }
 }
 
-/// Asks a process to end; whether it did.
-async fn end(pid: u32) -> bool {
+/// Sends SIGTERM and returns whether the process exited in time.
+async fn terminate(pid: u32) -> bool {
     let Ok(number) = i32::try_from(pid) else { return false };
     if kill(Pid::from_raw(number), Signal::SIGTERM).is_err() {
         return true;
     }
-    let gone = async {
+    let exited = async {
         while Path::new(&format!("/proc/{pid}")).exists() {
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(END_WITHIN, gone).await.is_ok()
+    tokio::time::timeout(EXIT_TIMEOUT, exited).await.is_ok()
 }
 
-/// Removes containers and networks with this host's label. What has another label, or none, is not even listed.
-async fn remove_ours(options: &Options, host: &HostId) -> Result<Left, LeaveError> {
+/// Removes the containers and networks with this host's label. Others are not even listed.
+async fn remove_managed(options: &Options, host: &HostId) -> Result<LeaveSummary, LeaveError> {
     let engine = engine(options, host).await?;
-    let actual = Observer::new(engine.clone()).observe(None, &lists()).await;
-    let nothing = DesiredState::empty("", 0);
-    let mut left = Left::default();
-    for container in known(actual.containers, "containers")? {
+    let actual = Observer::new(engine.clone()).observe(None, &list_request()).await;
+    let empty_state = DesiredState::empty("", 0);
+    let mut summary = LeaveSummary::default();
+    for container in require_observed(actual.containers, "containers")? {
         let id = container.id;
-        if let Err(trouble) =
-            engine.apply(&Action::Stop { container: id.clone(), grace_ms: None }, &nothing).await
+        if let Err(error) =
+            engine.apply(&Action::Stop { container: id.clone(), grace_ms: None }, &empty_state).await
         {
-            tracing::warn!("{}: failed to stop, killing it: {trouble}", container.name);
+            tracing::warn!("{}: failed to stop, killing it: {error}", container.name);
         }
         let remove = Action::RemoveContainer { container: id, force: true };
-        engine.apply(&remove, &nothing).await.map_err(failed(&container.name))?;
-        left.containers += 1;
+        engine.apply(&remove, &empty_state).await.map_err(failed(&container.name))?;
+        summary.containers += 1;
     }
-    for name in known(actual.networks, "networks")?.ours.into_values() {
+    for name in require_observed(actual.networks, "networks")?.managed.into_values() {
         let remove = Action::RemoveNetwork { name: name.clone() };
-        engine.apply(&remove, &nothing).await.map_err(failed(&name))?;
-        left.networks += 1;
+        engine.apply(&remove, &empty_state).await.map_err(failed(&name))?;
+        summary.networks += 1;
     }
-    left.volumes = known(actual.volumes, "volumes")?.ours.into_values().collect();
-    Ok(left)
+    summary.volumes = require_observed(actual.volumes, "volumes")?.managed.into_values().collect();
+    Ok(summary)
 }
 
-fn known<T>(seen: reconcile::Seen<T>, what: &str) -> Result<T, LeaveError> {
-    match seen {
-        reconcile::Seen::Known(value) => Ok(value),
-        reconcile::Seen::Unknown(text) => Err(LeaveError::Engine {
-            what: what.to_owned(),
-            trouble: Trouble { text, kind: reconcile::TroubleKind::Unavailable },
+fn require_observed<T>(observed: reconcile::Observed<T>, object: &str) -> Result<T, LeaveError> {
+    match observed {
+        reconcile::Observed::Known(value) => Ok(value),
+        reconcile::Observed::Unknown(text) => Err(LeaveError::Engine {
+            object: object.to_owned(),
+            error: StepError { text, kind: reconcile::StepErrorKind::Unavailable },
         }),
     }
 }
 
-fn remove_folder(path: &Path) -> Result<(), LeaveError> {
+fn remove_dir(path: &Path) -> Result<(), LeaveError> {
     match std::fs::remove_dir_all(path) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
             Err(LeaveError::File { path: path.to_owned(), source })

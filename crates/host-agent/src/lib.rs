@@ -1,9 +1,9 @@
-//! The agent of a host: connects out to the control plane (JOIN-1), keeps what the host should run, and makes it so. All
-//! decisions about the conversation are `host-proto`'s, all about the host `reconcile`'s; here are tasks, files and sockets.
+//! The host agent: connects out to the control plane (JOIN-1), caches the desired state and applies it. `host-proto`
+//! makes the protocol decisions and `reconcile` the host decisions; this crate provides the tasks, files and sockets.
 //!
-//! Reading order: [`options`], [`identity`], [`cache`]; [`mod@join`]; `dial`, `trust` and `socket` (the way to the server);
-//! [`mod@run`] (which tasks there are); `link` and `worker` (the two owners); `report`, `net`, `images`, `logs`, `telemetry`; [`mod@boot`],
-//! [`units`], [`mod@status`] and [`mod@leave`].
+//! Reading order: `options`, `identity`, `cache`; `join`; `dial`, `trust` and `socket` (the server connection); `run`
+//! (task setup); `link` and `worker` (the two main tasks); `report`, `net`, `images`, `logs`, `telemetry`; `boot`,
+//! `units`, `status` and `leave`.
 
 mod atomic;
 mod blobs;
@@ -38,15 +38,15 @@ pub mod units;
 pub mod upgrade;
 mod worker;
 
-pub use boot::{Booted, boot, serve_net};
+pub use boot::{BootReport, boot, serve_net};
 pub use identity::{Identity, IdentityError, Joined};
 pub use join::{JoinFailure, JoinOptions, join};
-pub use leave::{LeaveError, Left, leave, rest};
+pub use leave::{LeaveError, LeaveSummary, leave, stop_net_if_idle};
 pub use options::{Options, Setting};
 pub use run::{RunError, run};
 pub use status::{Running, Status, status};
 
-/// How this program calls itself in HTTP.
+/// Returns the agent's `User-Agent` header.
 pub(crate) fn user_agent() -> String {
     format!("muster-agent/{}", env!("CARGO_PKG_VERSION"))
 }

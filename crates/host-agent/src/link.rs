@@ -1,12 +1,12 @@
-//! The task that owns the way to the server: it drives the agent's session and carries out what that says, in order.
-//! It decides nothing.
+//! The task that owns the server connection. It drives the agent's session and executes its outputs in order, and makes
+//! no decisions itself.
 
 mod hello;
 
 use std::sync::Arc;
 
 use host_drivers::docker::Engine;
-use host_proto::agent::{self, Away, Event, Input, Output, WhichToken};
+use host_proto::agent::{self, Event, Input, OfflineCause, Output, TokenChoice};
 use host_proto::id::ReplicaId;
 use host_proto::message::{HelloAck, HostLogLevel, HostLogSource, Intervals, ToAgent};
 use host_proto::stream::{Mux, Reset, Side, Stream};
@@ -18,20 +18,20 @@ use tokio::task::JoinHandle;
 use crate::cache::Cache;
 use crate::clock::{self, Clock};
 use crate::dial::Endpoint;
-use crate::handles::{Kept, LinkHandle, Snapshot, ToLink, ToWorker, Told};
-use crate::hostlog::{About, HostLog};
+use crate::handles::{CacheWriteDone, LinkHandle, ReceivedState, Snapshot, ToLink, ToWorker};
+use crate::hostlog::{HostLog, LogSubject};
 use crate::identity::{Identity, Joined};
 use crate::options::Options;
-use crate::socket::{self, Happened, Order, Way};
+use crate::socket::{self, ConnectParams, SocketCommand, SocketEvent};
 use crate::status::StatusFile;
 use crate::streams::{self, Target};
 use crate::upgrade::Upgrader;
 pub(crate) use hello::Machine;
 
-/// A clock that is further off than this is worth a line (R9).
-const SKEW_S: i64 = 5;
+/// Clock skew above this many seconds is logged (R9).
+const MAX_SKEW_S: i64 = 5;
 
-/// What the link needs.
+/// Dependencies of the link task.
 pub(crate) struct Parts {
     pub(crate) options: Arc<Options>,
     pub(crate) identity: Identity,
@@ -41,8 +41,8 @@ pub(crate) struct Parts {
     pub(crate) endpoint: Endpoint,
     pub(crate) tls: Arc<ClientConfig>,
     pub(crate) cache: Cache,
-    /// What the cache held.
-    pub(crate) told: Option<Told>,
+    /// The last received state, initially from the cache.
+    pub(crate) received: Option<ReceivedState>,
     pub(crate) clock: Clock,
     pub(crate) log: HostLog,
     pub(crate) status: StatusFile,
@@ -51,7 +51,7 @@ pub(crate) struct Parts {
     pub(crate) tasks: mpsc::UnboundedSender<ToAgent>,
     pub(crate) online: watch::Sender<Option<Intervals>>,
     pub(crate) ingress: watch::Sender<Option<host_proto::desired::Ingress>>,
-    pub(crate) seen: watch::Receiver<Snapshot>,
+    pub(crate) snapshot: watch::Receiver<Snapshot>,
     pub(crate) handle: LinkHandle,
     pub(crate) engine: watch::Receiver<Option<Arc<Engine>>>,
     pub(crate) upgrader: Upgrader,
@@ -59,7 +59,7 @@ pub(crate) struct Parts {
 
 struct Connection {
     number: u64,
-    orders: mpsc::UnboundedSender<Order>,
+    commands: mpsc::UnboundedSender<SocketCommand>,
     task: JoinHandle<()>,
     streams: Mux,
 }
@@ -71,19 +71,18 @@ impl Drop for Connection {
     }
 }
 
-/// The owner.
 pub(crate) struct Link {
     parts: Parts,
     connection: Option<Connection>,
     connections: u64,
     /// What the last hello reported. Replicas may change before it is acknowledged.
     hello_replicas: Vec<host_proto::report::ReplicaReport>,
-    /// The last state on its way to the disk.
-    keeping: Option<JoinHandle<()>>,
-    shown: WhichToken,
-    happened: (mpsc::Sender<Happened>, mpsc::Receiver<Happened>),
-    /// What was said last about being away: once is enough.
-    said: Option<String>,
+    /// The latest cache write.
+    cache_write: Option<JoinHandle<()>>,
+    presented_token: TokenChoice,
+    socket_events: (mpsc::Sender<SocketEvent>, mpsc::Receiver<SocketEvent>),
+    /// The last disconnect reason, so that it is logged only once.
+    last_offline_reason: Option<String>,
     stopped: bool,
 }
 
@@ -94,15 +93,15 @@ impl Link {
             connection: None,
             connections: 0,
             hello_replicas: Vec::new(),
-            keeping: None,
-            shown: WhichToken::Current,
-            happened: mpsc::channel(64),
-            said: None,
+            cache_write: None,
+            presented_token: TokenChoice::Current,
+            socket_events: mpsc::channel(64),
+            last_offline_reason: None,
             stopped: false,
         }
     }
 
-    /// Runs until the session is over, which it is after `ToLink::Stop`.
+    /// Runs until the session ends after `ToLink::Stop`.
     pub(crate) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<ToLink>) {
         self.handle(Input::Start).await;
         while !self.stopped {
@@ -115,13 +114,13 @@ impl Link {
                 }
             };
             tokio::select! {
-                Some((number, input)) = self.happened.1.recv() => {
+                Some((number, input)) = self.socket_events.1.recv() => {
                     if self.connection.as_ref().is_some_and(|connection| connection.number == number) {
                         self.handle(input).await;
                     }
                 }
                 message = inbox.recv() => match message {
-                    Some(message) => self.told(message).await,
+                    Some(message) => self.handle_command(message).await,
                     None => return,
                 },
                 () = timer => self.handle(Input::Timer).await,
@@ -129,7 +128,7 @@ impl Link {
         }
     }
 
-    async fn told(&mut self, message: ToLink) {
+    async fn handle_command(&mut self, message: ToLink) {
         match message {
             ToLink::Send(frame) => self.handle(Input::Send(Box::new(frame))).await,
             ToLink::Alive(pong) => self.handle(Input::Alive(pong)).await,
@@ -148,23 +147,23 @@ impl Link {
         }
         self.parts.session.handle(self.parts.clock.now(), input);
         while let Some(output) = self.parts.session.poll_output() {
-            self.carry_out(output).await;
+            self.handle_output(output).await;
         }
     }
 
-    async fn carry_out(&mut self, output: Output) {
+    async fn handle_output(&mut self, output: Output) {
         match output {
             Output::Connect(which) => self.connect(which),
-            Output::Hello => self.gather(),
-            Output::Send(text) => self.order(Order::Text(text)),
-            Output::Ping => self.order(Order::Ping),
-            Output::Close { code, reason } => self.order(Order::Close(code, reason)),
+            Output::Hello => self.spawn_hello(),
+            Output::Send(text) => self.send_to_socket(SocketCommand::Text(text)),
+            Output::Ping => self.send_to_socket(SocketCommand::Ping),
+            Output::Close { code, reason } => self.send_to_socket(SocketCommand::Close(code, reason)),
             Output::Abort => self.connection = None,
             Output::PersistSecret(secret) => self.persist_secret(secret).await,
             Output::PersistToken(token) => self.persist_token(token).await,
             Output::Apply { state, adopt } => self.apply(state, adopt).await,
             Output::Probe(ping) => {
-                // A worker that does not take it does not answer: that is what the probe is for.
+                // A worker that cannot accept the probe does not answer it, which is what the probe detects.
                 let _ = self.parts.worker.try_send(ToWorker::Probe(ping));
             }
             Output::Request(frame) => match frame.body {
@@ -178,66 +177,72 @@ impl Link {
                 }
                 ToAgent::Upgrade(upgrade) => {
                     let status = self.parts.upgrader.handle(upgrade);
-                    self.parts.handle.answer(frame.id, host_proto::ToServer::UpgradeStatus(status));
+                    self.parts.handle.respond(frame.id, host_proto::ToServer::UpgradeStatus(status));
                 }
-                _ => self.request(*frame),
+                _ => self.handle_request(*frame),
             },
-            Output::Event(event) => self.event(event).await,
+            Output::Event(event) => self.handle_event(event).await,
             Output::Stopped => self.stopped = true,
         }
     }
 
-    fn connect(&mut self, which: WhichToken) {
-        self.shown = which;
+    fn connect(&mut self, which: TokenChoice) {
+        self.presented_token = which;
         self.connections += 1;
         let joined = &self.parts.joined;
         let token = match which {
-            WhichToken::Current => joined.host_token.clone(),
-            WhichToken::Previous => joined.previous_token.clone().unwrap_or_default(),
+            TokenChoice::Current => joined.host_token.clone(),
+            TokenChoice::Previous => joined.previous_token.clone().unwrap_or_default(),
         };
-        let way = Way {
+        let connect_params = ConnectParams {
             endpoint: self.parts.endpoint.clone(),
             tls: self.parts.tls.clone(),
             token,
             host_id: joined.host_id.clone(),
             user_agent: crate::user_agent(),
         };
-        let (orders, taken) = mpsc::unbounded_channel();
-        let happened = self.happened.0.clone();
+        let (commands, command_rx) = mpsc::unbounded_channel();
+        let socket_events = self.socket_events.0.clone();
         let streams = Mux::new(Side::Agent);
-        let task = tokio::spawn(socket::run(way, self.connections, streams.clone(), taken, happened));
-        self.connection = Some(Connection { number: self.connections, orders, task, streams });
+        let task = tokio::spawn(socket::run(
+            connect_params,
+            self.connections,
+            streams.clone(),
+            command_rx,
+            socket_events,
+        ));
+        self.connection = Some(Connection { number: self.connections, commands, task, streams });
     }
 
-    /// Beside this task: an engine that hangs must not keep it from its pings.
-    fn gather(&self) {
+    /// Builds the `hello` in another task, so that a hung engine does not block pings.
+    fn spawn_hello(&self) {
         let number = self.connections;
-        let (machine, seen) = (self.parts.machine.clone(), self.parts.seen.clone());
+        let (machine, snapshot) = (self.parts.machine.clone(), self.parts.snapshot.clone());
         let handle = self.parts.handle.clone();
         tokio::spawn(async move {
-            let hello = machine.hello(seen).await;
-            handle.tell(ToLink::Hello(number, Box::new(hello)));
+            let hello = machine.hello(snapshot).await;
+            handle.send_command(ToLink::Hello(number, Box::new(hello)));
         });
     }
 
-    fn order(&self, order: Order) {
+    fn send_to_socket(&self, order: SocketCommand) {
         if let Some(connection) = &self.connection {
-            // A connection that just ended says so itself.
-            let _ = connection.orders.send(order);
+            // A closed connection reports its own failure.
+            let _ = connection.commands.send(order);
         }
     }
 
     async fn persist_secret(&mut self, secret: Secret) {
         self.parts.joined.session_secret = Some(secret);
         if let Err(error) = self.persist().await {
-            self.complain(HostLogLevel::Warn, &format!("cannot save the session secret: {error}"));
+            self.log_problem(HostLogLevel::Warn, &format!("cannot save the session secret: {error}"));
         }
     }
 
     async fn persist_token(&mut self, token: Secret) {
         let before = self.parts.joined.clone();
         let joined = &mut self.parts.joined;
-        if self.shown == WhichToken::Current {
+        if self.presented_token == TokenChoice::Current {
             joined.previous_token = Some(joined.host_token.clone());
         }
         joined.host_token = token;
@@ -246,7 +251,7 @@ impl Link {
             Ok(()) => tracing::info!("host token rotated"),
             Err(error) => {
                 self.parts.joined = before;
-                self.complain(HostLogLevel::Error, &format!("cannot save the new host token: {error}"));
+                self.log_problem(HostLogLevel::Error, &format!("cannot save the new host token: {error}"));
             }
         }
         self.parts.session.handle(self.parts.clock.now(), Input::TokenPersisted(result));
@@ -259,50 +264,51 @@ impl Link {
         written.map_err(|error| error.to_string())?.map_err(|error| chain(&error))
     }
 
-    /// Kept while the worker looks at the host, and before it does anything: whatever happens then, the host knows what it
-    /// was told last.
+    /// Caches the state while the worker observes the host and before it acts, so that the last received state survives
+    /// any crash.
     async fn apply(&mut self, state: Box<host_proto::DesiredState>, adopt: bool) {
         let state: Arc<host_proto::DesiredState> = Arc::from(state);
-        let told = Told::then(self.parts.told.as_ref(), state.clone(), adopt);
+        let received = ReceivedState::next(self.parts.received.as_ref(), state.clone(), adopt);
         let secrets = [self.parts.joined.host_token.expose()];
-        self.parts.log.know(&told.whole(), &secrets);
-        let kept = self.keep(told.clone());
-        self.parts.told = Some(told.clone());
+        self.parts.log.set_secrets(&received.merged(), &secrets);
+        let cache_write = self.write_cache(received.clone());
+        self.parts.received = Some(received.clone());
         tracing::info!(epoch = state.epoch, generation = state.generation, adopt, "received desired state");
         self.parts.status.state(&state.epoch, state.generation);
         self.parts.ingress.send_replace(state.ingress.clone());
-        self.tell_worker(ToWorker::Apply { told, kept }).await;
+        self.send_to_worker(ToWorker::Apply { received, cache_write }).await;
     }
 
-    /// Writes a state to the cache, after the one before.
-    fn keep(&mut self, told: Told) -> Kept {
-        let (cache, log, before) = (self.parts.cache.clone(), self.parts.log.clone(), self.keeping.take());
-        let (done, kept) = oneshot::channel();
-        self.keeping = Some(tokio::spawn(async move {
+    /// Writes a state to the cache once the previous write has finished.
+    fn write_cache(&mut self, received: ReceivedState) -> CacheWriteDone {
+        let (cache, log, before) =
+            (self.parts.cache.clone(), self.parts.log.clone(), self.cache_write.take());
+        let (done, cache_write) = oneshot::channel();
+        self.cache_write = Some(tokio::spawn(async move {
             if let Some(before) = before {
                 let _ = before.await;
             }
-            let save = move || cache.save(&told.state, told.adopt, told.unclaimed.as_deref());
+            let save = move || cache.save(&received.state, received.adopt, received.unclaimed.as_deref());
             let saved = tokio::task::spawn_blocking(save).await;
             let saved =
                 saved.map_err(|error| error.to_string()).and_then(|saved| saved.map_err(|e| chain(&e)));
             if let Err(error) = saved {
                 let text = format!("cannot save the desired state: {error}");
-                complain(&log, HostLogLevel::Warn, &text);
+                log_problem(&log, HostLogLevel::Warn, &text);
             }
             let _ = done.send(());
         }));
-        kept
+        cache_write
     }
 
     fn target(&self, replica: &ReplicaId) -> Result<Target, Reset> {
         let (engine, desired) =
-            (self.parts.engine.borrow().clone(), self.parts.told.as_ref().map(|it| &*it.state));
+            (self.parts.engine.borrow().clone(), self.parts.received.as_ref().map(|it| &*it.state));
         Target::find(
             replica,
             engine,
             desired,
-            self.parts.seen.borrow().replicas.as_deref().unwrap_or_default(),
+            self.parts.snapshot.borrow().replicas.as_deref().unwrap_or_default(),
         )
     }
 
@@ -316,10 +322,10 @@ impl Link {
         }
     }
 
-    fn request(&self, frame: Frame<ToAgent>) {
+    fn handle_request(&self, frame: Frame<ToAgent>) {
         if let ToAgent::Maintenance(order) = &frame.body {
-            let status = order.status(self.parts.seen.borrow().replicas.as_deref());
-            return self.parts.handle.answer(frame.id, host_proto::ToServer::MaintenanceStatus(status));
+            let status = order.status(self.parts.snapshot.borrow().replicas.as_deref());
+            return self.parts.handle.respond(frame.id, host_proto::ToServer::MaintenanceStatus(status));
         }
         if let ToAgent::Build(_)
         | ToAgent::BuildCancel(_)
@@ -334,21 +340,21 @@ impl Link {
         }
     }
 
-    async fn event(&mut self, event: Event) {
+    async fn handle_event(&mut self, event: Event) {
         match event {
-            Event::Online(ack) => self.online(&ack).await,
-            Event::Offline { reason, away, retry_in } => {
+            Event::Online(ack) => self.handle_online(&ack).await,
+            Event::Offline { reason, cause: kind, retry_in } => {
                 self.parts.online.send_replace(None);
-                self.offline(&reason, away, retry_in);
-                if crate::net::mesh::must_leave(away, &reason, retry_in) {
+                self.handle_offline(&reason, kind, retry_in);
+                if crate::net::mesh::must_leave(kind, &reason, retry_in) {
                     self.leave_mesh().await;
                 }
-                self.tell_worker(ToWorker::Offline).await;
+                self.send_to_worker(ToWorker::Offline).await;
             }
             Event::Error(error) => tracing::warn!(code = ?error.code, "server message: {}", error.message),
             Event::StaleState { generation, applied } => {
                 let text = format!("rejected state {generation}: {applied} is already applied");
-                self.complain(HostLogLevel::Error, &text);
+                self.log_problem(HostLogLevel::Error, &text);
             }
             Event::Removed { reason } => {
                 let text = format!(
@@ -356,7 +362,7 @@ impl Link {
                      is idle. Clean up with `muster agent leave`"
                 );
                 self.parts.status.removed();
-                self.complain(HostLogLevel::Error, &text);
+                self.log_problem(HostLogLevel::Error, &text);
             }
         }
     }
@@ -368,21 +374,21 @@ impl Link {
             Ok(()) => "this machine stays out of the mesh until the server admits it".to_owned(),
             Err(error) => format!("cannot leave the mesh: {}: {error}; stop muster-netd", marker.display()),
         };
-        self.complain(HostLogLevel::Error, &text);
+        self.log_problem(HostLogLevel::Error, &text);
     }
 
-    async fn online(&mut self, ack: &HelloAck) {
-        self.said = None;
+    async fn handle_online(&mut self, ack: &HelloAck) {
+        self.last_offline_reason = None;
         let marker = self.parts.options.refused_marker();
         if marker.exists()
             && let Err(error) = tokio::fs::remove_file(&marker).await
         {
             let text = format!("cannot rejoin the mesh: {}: {error}", marker.display());
-            self.complain(HostLogLevel::Error, &text);
+            self.log_problem(HostLogLevel::Error, &text);
         }
         tracing::info!(session = %ack.session_id, "connected to {}", self.parts.endpoint);
-        if let Some(skew) = clock::skew_s(&ack.time_at).filter(|skew| skew.abs() > SKEW_S) {
-            self.complain(
+        if let Some(skew) = clock::skew_s(&ack.time_at).filter(|skew| skew.abs() > MAX_SKEW_S) {
+            self.log_problem(
                 HostLogLevel::Warn,
                 &format!("clock skew between this machine and the server is {skew} seconds"),
             );
@@ -393,49 +399,51 @@ impl Link {
         self.parts.status.online();
         self.parts.online.send_replace(Some(ack.intervals));
         let reported = std::mem::take(&mut self.hello_replicas);
-        self.tell_worker(ToWorker::Online(ack.intervals, reported)).await;
+        self.send_to_worker(ToWorker::Online(ack.intervals, reported)).await;
     }
 
-    fn offline(&mut self, reason: &str, away: Away, retry_in: Option<std::time::Duration>) {
+    fn handle_offline(&mut self, reason: &str, kind: OfflineCause, retry_in: Option<std::time::Duration>) {
         let reason = self.parts.log.masked(reason);
         self.parts.status.offline(&reason);
-        let again =
-            retry_in.map_or_else(String::new, |pause| format!("; retrying in {:.1} s", pause.as_secs_f64()));
-        let text = format!("not connected to {}: {reason}{again}", self.parts.endpoint);
-        match away {
-            Away::Stopped => tracing::info!("{text}"),
-            Away::Duplicate => {
-                let text = format!("duplicate_host: {reason}; containers keep running{again}");
-                self.complain(HostLogLevel::Error, &text);
+        let retry_suffix =
+            retry_in.map_or_else(String::new, |delay| format!("; retrying in {:.1} s", delay.as_secs_f64()));
+        let text = format!("not connected to {}: {reason}{retry_suffix}", self.parts.endpoint);
+        match kind {
+            OfflineCause::Stopped => tracing::info!("{text}"),
+            OfflineCause::Duplicate => {
+                let text = format!("duplicate_host: {reason}; containers keep running{retry_suffix}");
+                self.log_problem(HostLogLevel::Error, &text);
             }
-            Away::Unauthorized | Away::Unsupported | Away::Removed => {
-                self.complain(HostLogLevel::Error, &text)
+            OfflineCause::Unauthorized | OfflineCause::Unsupported | OfflineCause::Removed => {
+                self.log_problem(HostLogLevel::Error, &text)
             }
-            Away::Unreachable if self.said.as_deref() == Some(reason.as_str()) => tracing::debug!("{text}"),
-            Away::Unreachable => tracing::warn!("{text}"),
+            OfflineCause::Unreachable if self.last_offline_reason.as_deref() == Some(reason.as_str()) => {
+                tracing::debug!("{text}")
+            }
+            OfflineCause::Unreachable => tracing::warn!("{text}"),
         }
-        self.said = Some(reason);
+        self.last_offline_reason = Some(reason);
     }
 
-    async fn tell_worker(&self, what: ToWorker) {
-        // It is gone only when the agent ends.
-        let _ = self.parts.worker.send(what).await;
+    async fn send_to_worker(&self, command: ToWorker) {
+        // The worker exits only when the agent shuts down.
+        let _ = self.parts.worker.send(command).await;
     }
 
-    fn complain(&self, level: HostLogLevel, text: &str) {
-        complain(&self.parts.log, level, text);
+    fn log_problem(&self, level: HostLogLevel, text: &str) {
+        log_problem(&self.parts.log, level, text);
     }
 }
 
-fn complain(log: &HostLog, level: HostLogLevel, text: &str) {
+fn log_problem(log: &HostLog, level: HostLogLevel, text: &str) {
     match level {
         HostLogLevel::Error => tracing::error!("{text}"),
         _ => tracing::warn!("{text}"),
     }
-    log.push(level, HostLogSource::Agent, About::default(), text);
+    log.push(level, HostLogSource::Agent, LogSubject::default(), text);
 }
 
-/// An error with its causes.
+/// Formats an error with its chain of causes.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

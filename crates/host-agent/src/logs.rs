@@ -1,5 +1,5 @@
-//! What the server asks for of the lines that replicas print (REQ-3): queries are answered once, subscriptions until they
-//! are given up, their replicas are gone, or the connection ends. Nothing here ever holds a container back (R81).
+//! Serves the server's requests for replica logs (REQ-3). A query is answered once; a subscription lasts until it is
+//! cancelled, its replicas are removed or the connection ends. Reading logs never blocks a container (R81).
 
 mod subscription;
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use host_drivers::docker::Engine;
 use host_proto::Frame;
 use host_proto::id::{QueryId, ReplicaId, SubscriptionId};
-use host_proto::limits::LOG_QUERY_LINES;
+use host_proto::limits::MAX_LOG_QUERY_LINES;
 use host_proto::message::{
     Direction, EndReason, ErrorCode, ErrorMessage, Intervals, LogLine, LogsEnded, LogsQuery, LogsResult,
     LogsSubscribe, ToAgent, ToServer,
@@ -20,27 +20,27 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::handles::{LinkHandle, Snapshot};
 use subscription::Subscription;
 
-/// Longest text of one message, in bytes: small enough that a ping does not wait for it.
+/// Maximum batch size in bytes, small enough not to delay pings.
 const MAX_BATCH: usize = 64 * 1024;
 
-/// What the task works with.
+/// Dependencies of the logs task.
 #[derive(Clone)]
 pub(crate) struct Parts {
     pub(crate) engine: watch::Receiver<Option<Arc<Engine>>>,
-    pub(crate) seen: watch::Receiver<Snapshot>,
+    pub(crate) snapshot: watch::Receiver<Snapshot>,
     pub(crate) online: watch::Receiver<Option<Intervals>>,
     pub(crate) link: LinkHandle,
 }
 
-/// The owner of all queries and subscriptions.
+/// Owns all queries and subscriptions.
 pub(crate) struct Logs {
     parts: Parts,
     tasks: JoinSet<()>,
     queries: HashMap<QueryId, AbortHandle>,
-    subscriptions: HashMap<SubscriptionId, Following>,
+    subscriptions: HashMap<SubscriptionId, SubscriptionHandle>,
 }
 
-struct Following {
+struct SubscriptionHandle {
     task: AbortHandle,
     acks: watch::Sender<u64>,
 }
@@ -50,20 +50,20 @@ impl Logs {
         Self { parts, tasks: JoinSet::new(), queries: HashMap::new(), subscriptions: HashMap::new() }
     }
 
-    /// Runs until nobody asks any more.
+    /// Runs until the request channel closes.
     pub(crate) async fn run(mut self, mut requests: mpsc::Receiver<Frame<ToAgent>>) {
         let mut online = self.parts.online.clone();
         loop {
             tokio::select! {
                 request = requests.recv() => match request {
-                    Some(frame) => self.request(frame),
+                    Some(frame) => self.handle_request(frame),
                     None => return,
                 },
                 changed = online.changed() => {
                     if changed.is_err() {
                         return;
                     }
-                    // Whoever asked is gone; the server asks again (REQ-13).
+                    // Requests end with the connection; the server sends them again (REQ-13).
                     if online.borrow_and_update().is_none() {
                         self.tasks.abort_all();
                         self.queries.clear();
@@ -78,7 +78,7 @@ impl Logs {
         }
     }
 
-    fn request(&mut self, frame: Frame<ToAgent>) {
+    fn handle_request(&mut self, frame: Frame<ToAgent>) {
         match frame.body {
             ToAgent::LogsQuery(query) => self.query(frame.id, query),
             ToAgent::ImageCheck(check) => {
@@ -91,8 +91,8 @@ impl Logs {
             }
             ToAgent::LogsSubscribe(subscribe) => self.subscribe(subscribe),
             ToAgent::LogsAck(ack) => {
-                if let Some(following) = self.subscriptions.get(&ack.subscription_id) {
-                    following.acks.send_if_modified(|acked| {
+                if let Some(handle) = self.subscriptions.get(&ack.subscription_id) {
+                    handle.acks.send_if_modified(|acked| {
                         let newer = ack.seq > *acked;
                         *acked = ack.seq.max(*acked);
                         newer
@@ -108,19 +108,19 @@ impl Logs {
                     retry_after_ms: None,
                 };
                 if frame.id.is_some() {
-                    self.parts.link.answer(frame.id, ToServer::Error(error));
+                    self.parts.link.respond(frame.id, ToServer::Error(error));
                 }
             }
         }
     }
 
-    /// A query that is asked again under its id is the same one: it is not run twice (REQ-12).
+    /// A repeated query id is ignored, so the query runs only once (REQ-12).
     fn query(&mut self, re: Option<String>, query: LogsQuery) {
         if self.queries.contains_key(&query.query_id) {
             return;
         }
         let id = query.query_id.clone();
-        let task = self.tasks.spawn(answer(self.parts.clone(), re, query));
+        let task = self.tasks.spawn(run_query(self.parts.clone(), re, query));
         self.queries.insert(id, task);
     }
 
@@ -131,31 +131,31 @@ impl Logs {
         }
         let (acks, acked) = watch::channel(0);
         let task = self.tasks.spawn(Subscription::new(self.parts.clone(), subscribe, acked).run());
-        self.subscriptions.insert(id, Following { task, acks });
+        self.subscriptions.insert(id, SubscriptionHandle { task, acks });
     }
 
     fn unsubscribe(&mut self, id: SubscriptionId) {
-        if let Some(following) = self.subscriptions.remove(&id) {
-            following.task.abort();
+        if let Some(handle) = self.subscriptions.remove(&id) {
+            handle.task.abort();
             let ended = LogsEnded { subscription_id: id, reason: EndReason::Unsubscribed, message: None };
             self.parts.link.send(ToServer::LogsEnded(ended));
         }
     }
 }
 
-/// The container of a replica, as it was seen last.
-pub(crate) fn container_of(seen: &Snapshot, replica: &ReplicaId) -> Option<String> {
-    let replicas = seen.replicas.as_deref().unwrap_or_default();
+/// Returns a replica's container id from the latest snapshot.
+pub(crate) fn container_of(snapshot: &Snapshot, replica: &ReplicaId) -> Option<String> {
+    let replicas = snapshot.replicas.as_deref().unwrap_or_default();
     replicas.iter().find(|report| report.replica_id == *replica)?.container_id.clone()
 }
 
-async fn answer(parts: Parts, re: Option<String>, mut query: LogsQuery) {
-    query.limit = query.limit.clamp(1, LOG_QUERY_LINES);
+async fn run_query(parts: Parts, re: Option<String>, mut query: LogsQuery) {
+    query.limit = query.limit.clamp(1, MAX_LOG_QUERY_LINES);
     let mut lines = Vec::new();
     let mut reasons = Vec::new();
     let engine = parts.engine.borrow().clone();
     for replica in &query.replica_ids {
-        let container = container_of(&parts.seen.borrow(), replica);
+        let container = container_of(&parts.snapshot.borrow(), replica);
         let (Some(engine), Some(container)) = (&engine, container) else {
             reasons.push(format!("{replica} has no container on this host"));
             continue;
@@ -165,7 +165,7 @@ async fn answer(parts: Parts, re: Option<String>, mut query: LogsQuery) {
                 lines.extend(read.lines);
                 reasons.extend(read.truncated);
             }
-            Err(trouble) => reasons.push(trouble.text),
+            Err(error) => reasons.push(error.text),
         }
     }
     limit(&mut lines, &query);
@@ -181,23 +181,23 @@ async fn answer(parts: Parts, re: Option<String>, mut query: LogsQuery) {
             eof,
             truncated_reason: reason.clone().filter(|_| eof),
         };
-        parts.link.answer(re.clone(), ToServer::LogsResult(result));
+        parts.link.respond(re.clone(), ToServer::LogsResult(result));
     }
 }
 
-/// As many as were asked for, from the end that was asked for, in order of time.
+/// Sorts the lines by time and keeps `limit` of them from the requested end.
 fn limit(lines: &mut Vec<LogLine>, query: &LogsQuery) {
     lines.sort_by_key(|line| line.ts_us);
-    let most = usize::try_from(query.limit).unwrap_or(usize::MAX);
+    let max = usize::try_from(query.limit).unwrap_or(usize::MAX);
     match query.direction {
-        Direction::Forward => lines.truncate(most),
+        Direction::Forward => lines.truncate(max),
         Direction::Backward | Direction::Unknown => {
-            lines.drain(..lines.len().saturating_sub(most));
+            lines.drain(..lines.len().saturating_sub(max));
         }
     }
 }
 
-/// At least one batch, each short enough to let others through.
+/// Splits lines into at least one batch, each small enough not to delay other messages.
 fn batches(lines: Vec<LogLine>) -> Vec<Vec<LogLine>> {
     let mut batches = vec![Vec::new()];
     let mut size = 0;
@@ -215,7 +215,7 @@ fn batches(lines: Vec<LogLine>) -> Vec<Vec<LogLine>> {
     batches
 }
 
-/// About what a line takes in a message.
+/// Returns the approximate encoded size of a line.
 fn size_of_line(line: &LogLine) -> usize {
     let text = line.text.as_ref().or(line.b64.as_ref()).map_or(0, String::len);
     text + line.replica_id.as_str().len() + 80

@@ -1,4 +1,4 @@
-//! The host's side of the network: the firewall's table, and netd, which serves names and ports in a process of its own.
+//! Host networking: the firewall table, and netd, which serves DNS and ports in a separate process.
 
 pub(crate) mod mesh;
 mod ports;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use host_drivers::bridges::ensure_addresses;
 use host_drivers::docker::events::Hint;
 use host_drivers::netd;
-use host_drivers::nft::{Drift, Ensured, Iptables, Nft, Program, UdpRoutes, has_table};
+use host_drivers::nft::{Drift, EnsureOutcome, Iptables, Nft, Program, UdpRoutes, has_table};
 use host_proto::desired::{DesiredState, Section};
 use host_proto::message::{HostLogLevel, HostLogSource, NetSelftest};
 use host_proto::report::{ItemResult, ItemState};
@@ -22,44 +22,44 @@ use reconcile::firewall::{self, PortFacts, Subnet};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::hostlog::{About, HostLog};
+use crate::hostlog::{HostLog, LogSubject};
 use crate::link::chain;
 use crate::options::Options;
 
-/// How long a netd that was just started may take until it answers.
-const START_WITHIN: Duration = Duration::from_secs(5);
-const START_PAUSE: Duration = Duration::from_millis(100);
-/// One that ends again and again is started so often at most.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// How long a newly started netd may take to respond.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Minimum interval between restarts of a crashing netd.
+const RESTART_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check that the table exists. DNS and stable addresses do not work without it.
-const TABLE_CHECK: Duration = Duration::from_millis(250);
+const TABLE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The owner of both.
+/// Manages the firewall and netd.
 pub(crate) struct Net {
     nft: Nft,
     iptables: Iptables,
     facts: PortFacts,
     /// Addresses of running containers; `None` until the engine has answered.
     running: Option<BTreeSet<Ipv4Addr>>,
-    /// Whether the engine has a network of ours.
+    /// Whether the engine has a managed network.
     has_networks: bool,
     /// What conntrack was last cleaned up for.
     udp: Option<UdpRoutes>,
-    /// Exists once Docker's rules were seen since boot, so that a restarted agent still misses them.
+    /// Exists once Docker's rules were seen since boot, so that a restarted agent still detects their removal.
     docker_rules_marker: PathBuf,
     client: netd::Client,
     range: Subnet,
     command: Option<Vec<String>>,
-    /// What netd was given, and the process that has it.
-    given: Option<(netd::Config, u32)>,
+    /// The configuration last sent to netd, and netd's PID.
+    applied_config: Option<(netd::Config, u32)>,
     /// Whether an outdated netd was told to exit.
     replaced_netd: bool,
     /// The port on which the running netd serves DNS.
     dns_port: u16,
     log: HostLog,
     pub(crate) selftest: NetSelftest,
-    /// Why netd did not take what it is to serve the last time.
-    pub(crate) down: Option<String>,
+    /// The error from the last attempt to configure netd.
+    pub(crate) last_error: Option<String>,
 }
 
 impl Net {
@@ -75,21 +75,21 @@ impl Net {
             client: netd::Client::new(options.netd_socket()),
             range,
             command: options.netd_command.clone(),
-            given: None,
+            applied_config: None,
             replaced_netd: false,
             dns_port: netd::DNS_PORT,
             log,
             selftest: NetSelftest { docker_firewall_ok: true, ..NetSelftest::default() },
-            down: None,
+            last_error: None,
         }
     }
 
-    /// Has the owner of the host look as soon as netd has ended or the table is gone.
+    /// Triggers a reconciliation as soon as netd exits or the table disappears.
     pub(crate) fn watch(&self, hints: mpsc::Sender<Hint>) {
         let flushed = hints.clone();
         tokio::spawn(async move {
             let mut existed = false;
-            while tokio::time::timeout(TABLE_CHECK, flushed.closed()).await.is_err() {
+            while tokio::time::timeout(TABLE_CHECK_INTERVAL, flushed.closed()).await.is_err() {
                 if std::mem::replace(&mut existed, has_table(firewall::TABLE)) && !existed {
                     let _ = flushed.send(Hint::default()).await;
                 }
@@ -99,25 +99,26 @@ impl Net {
         tokio::spawn(async move {
             loop {
                 tokio::select! {
-                    () = client.gone() => {}
+                    () = client.wait_for_exit() => {}
                     () = hints.closed() => return,
                 }
                 if hints.send(Hint::default()).await.is_err() {
                     return;
                 }
-                tokio::time::sleep(LOOK_AGAIN).await;
+                tokio::time::sleep(RESTART_INTERVAL).await;
             }
         });
     }
 
-    /// Puts the table in place, or a closed one when no state is known. What of the state is not in it is told by item.
+    /// Installs the table for `state`, or a deny-all table without one. Returns a result for each item that was
+    /// omitted.
     pub(crate) async fn firewall(&mut self, state: Option<&DesiredState>) -> Result<Vec<ItemResult>, String> {
         // A restarted agent must keep the rules of the ports that netd holds.
-        if self.given.is_none()
+        if self.applied_config.is_none()
             && let Ok(status) = self.client.status().await
         {
-            self.note_bound(&status.items);
-            self.note_netd(&status);
+            self.update_bound_routes(&status.items);
+            self.update_dns_port(&status);
         }
         // Without the accept rules translated packets would be dropped, so netd proxies everything.
         let blocked = match self.open_iptables(state).await {
@@ -131,19 +132,19 @@ impl Net {
                 let compiled = firewall::compile_with_ports(state, self.range, &ports, self.dns_port);
                 (compiled.ruleset, compiled.refused)
             }
-            None => (firewall::closed(self.range), Vec::new()),
+            None => (firewall::deny_all(self.range), Vec::new()),
         };
         let ensured = self.nft.ensure(&ruleset).await;
         self.selftest.firewall_ok = ensured.is_ok();
         match ensured.map_err(|error| chain(&error))? {
-            Ensured::InPlace | Ensured::Applied => {}
-            Ensured::Restored(drift) => {
+            EnsureOutcome::InPlace | EnsureOutcome::Applied => {}
+            EnsureOutcome::Restored(drift) => {
                 self.udp = None;
-                let what = match drift {
+                let change = match drift {
                     Drift::Missing => "was removed",
                     Drift::Altered => "was changed",
                 };
-                self.warn(&format!("Muster's nftables table {what} externally; restored it"));
+                self.warn(&format!("Muster's nftables table {change} externally; restored it"));
             }
         }
         if let Some(state) = state {
@@ -163,64 +164,65 @@ impl Net {
         Ok(refused.into_iter().map(result).chain(blocked).collect())
     }
 
-    fn note_netd(&mut self, status: &netd::Status) {
+    fn update_dns_port(&mut self, status: &netd::Status) {
         self.dns_port = if status.service_addresses { netd::DNS_PORT } else { 53 };
     }
 
-    fn note_bound(&mut self, items: &[netd::ItemStatus]) {
+    fn update_bound_routes(&mut self, items: &[netd::ItemStatus]) {
         let bound = items.iter().filter(|item| item.section == Section::Routes && item.error.is_none());
         self.facts.bound = bound.map(|item| item.id.clone()).collect();
     }
 
-    /// Before anything is stopped: nothing leads to it any more. What else there is to say is said by [`Net::serve`].
-    pub(crate) async fn lead_away(&mut self, state: &DesiredState) {
+    /// Removes traffic from replicas before they are stopped. `serve` reports any errors.
+    pub(crate) async fn withdraw_traffic(&mut self, state: &DesiredState) {
         // A bridge may be new. `serve` reports a failure.
         let _ = ensure_addresses(state).await;
-        let config = netd::Config::of(state, self.range);
-        let config = match &self.given {
-            Some((before, _)) => config.while_leaving(before),
+        let config = netd::Config::from_state(state, self.range);
+        let config = match &self.applied_config {
+            Some((before, _)) => config.with_departing(before),
             None => config,
         };
-        if self.give(config).await.is_err() {
-            self.given = None;
+        if self.configure_netd(config).await.is_err() {
+            self.applied_config = None;
         }
     }
 
-    /// Has netd serve the names and ports of a state, and tells what it cannot. Asks it only how it stands when it has
-    /// this already.
+    /// Configures netd with the DNS records and ports of a state, and returns the failed items. If the configuration is
+    /// unchanged, only queries its status.
     pub(crate) async fn serve(&mut self, state: &DesiredState) -> Vec<ItemResult> {
-        let unaddressed = ensure_addresses(state).await.err().map(|error| {
+        let address_error = ensure_addresses(state).await.err().map(|error| {
             failed(Section::Dns, "service_addresses", "stable service addresses", &error.to_string())
         });
-        let config = netd::Config::of(state, self.range);
-        let given = self.give(config).await;
-        self.down = given.as_ref().err().cloned();
-        let items = match given {
+        let config = netd::Config::from_state(state, self.range);
+        let applied = self.configure_netd(config).await;
+        self.last_error = applied.as_ref().err().cloned();
+        let items = match applied {
             Ok(items) => items,
             Err(error) => {
-                self.given = None;
+                self.applied_config = None;
                 self.selftest.dns_ok = false;
                 return vec![failed(Section::Dns, "netd", "DNS and published ports", &error)];
             }
         };
         self.selftest.dns_ok = !items.iter().any(|item| item.section == Section::Dns && item.error.is_some());
-        self.note_bound(&items);
+        self.update_bound_routes(&items);
         let failure =
             |item: &netd::ItemStatus| Some(failed(item.section, &item.id, &item.name, item.error.as_ref()?));
-        let mut failures: Vec<ItemResult> = items.iter().filter_map(failure).chain(unaddressed).collect();
-        self.down = self.firewall(Some(state)).await.err();
+        let mut failures: Vec<ItemResult> = items.iter().filter_map(failure).chain(address_error).collect();
+        self.last_error = self.firewall(Some(state)).await.err();
         failures.extend(self.check_docker_rules(state).await);
         failures
     }
 
-    async fn give(&mut self, config: netd::Config) -> Result<Vec<netd::ItemStatus>, String> {
+    async fn configure_netd(&mut self, config: netd::Config) -> Result<Vec<netd::ItemStatus>, String> {
         let status = match self.client.status().await {
             Ok(status) => status,
             Err(netd::ClientError::NotRunning { .. }) if self.command.is_some() => self.start().await?,
             Err(error) => return Err(chain(&error)),
         };
-        self.note_netd(&status);
-        // A netd from before the mesh ignores what it does not know. Its unit, or the next pass, starts this binary.
+        self.update_dns_port(&status);
+        // A netd without mesh support ignores unknown settings, so stop it. Its unit, or the next pass, starts this
+        // binary.
         if status.mesh.is_none()
             && (config.mesh.is_some() || config.ingress.is_some())
             && !std::mem::replace(&mut self.replaced_netd, true)
@@ -229,33 +231,34 @@ impl Net {
         {
             return Err("netd is restarting after an upgrade".to_owned());
         }
-        if self.given.as_ref().is_some_and(|(given, pid)| *given == config && *pid == status.pid) {
+        if self.applied_config.as_ref().is_some_and(|(applied, pid)| *applied == config && *pid == status.pid)
+        {
             return Ok(status.items);
         }
         let items = self.client.set(&config).await.map_err(|error| chain(&error))?;
-        self.given = Some((config, status.pid));
+        self.applied_config = Some((config, status.pid));
         Ok(items)
     }
 
-    /// Starts netd, and once more when nothing is heard of it: it may have been killed before it could answer. Where one
-    /// runs already another ends at once.
+    /// Starts netd, and again if it does not respond, since it may have been killed during startup. A second instance
+    /// exits immediately.
     async fn start(&self) -> Result<netd::Status, String> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut spawned: Option<Instant> = None;
         loop {
-            if spawned.is_none_or(|at| at.elapsed() > LOOK_AGAIN) {
+            if spawned.is_none_or(|at| at.elapsed() > RESTART_INTERVAL) {
                 self.spawn().await?;
                 spawned = Some(Instant::now());
             }
             match self.client.status().await {
                 Ok(status) => return Ok(status),
-                Err(error) if begun.elapsed() > START_WITHIN => return Err(chain(&error)),
-                Err(_) => tokio::time::sleep(START_PAUSE).await,
+                Err(error) if started.elapsed() > START_TIMEOUT => return Err(chain(&error)),
+                Err(_) => tokio::time::sleep(START_POLL_INTERVAL).await,
             }
         }
     }
 
-    /// Starts netd in a session of its own: it outlives this agent (R41).
+    /// Starts netd in its own session, so that it outlives this agent (R41).
     async fn spawn(&self) -> Result<(), String> {
         let Some([program, arguments @ ..]) = self.command.as_deref() else {
             return Err("netd is not running".to_owned());
@@ -264,16 +267,16 @@ impl Net {
         command.arg("--fork").arg(program).args(arguments);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::inherit());
         tracing::info!("netd is not running; starting it");
-        let ended = command.status().await.map_err(|error| format!("cannot start netd: {error}"))?;
-        if !ended.success() {
-            return Err(format!("cannot start netd: {ended}"));
+        let exit_status = command.status().await.map_err(|error| format!("cannot start netd: {error}"))?;
+        if !exit_status.success() {
+            return Err(format!("cannot start netd: {exit_status}"));
         }
         Ok(())
     }
 
     fn warn(&self, text: &str) {
         tracing::warn!("{text}");
-        self.log.push(HostLogLevel::Warn, HostLogSource::Net, About::default(), text);
+        self.log.push(HostLogLevel::Warn, HostLogSource::Net, LogSubject::default(), text);
     }
 }
 

@@ -1,27 +1,27 @@
-//! Where an agent keeps its things. Everything can be set, so that two agents on one machine do not meet.
+//! The agent's paths and settings. All are configurable, so that two agents can share a machine.
 
 use std::path::{Path, PathBuf};
 
-/// The folders and sockets of one agent.
+/// The directories and sockets of one agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     /// The identity: `/etc/5050/agent.json` (JOIN-5).
     pub identity: PathBuf,
-    /// What survives a reboot: `/var/lib/5050`.
+    /// Persistent data: `/var/lib/5050`.
     pub data_dir: PathBuf,
-    /// What does not: `/run/5050`, in memory.
+    /// Runtime data, in memory: `/run/5050`.
     pub run_dir: PathBuf,
     /// The container engine's socket: `/var/run/docker.sock`.
     pub docker: PathBuf,
-    /// What tells this machine from others: `/etc/machine-id`.
+    /// The machine id file: `/etc/machine-id`.
     pub machine_id: PathBuf,
-    /// What the addresses of all networks of all hosts come from, as `10.208.0.0/12`.
+    /// The address pool for all networks of all hosts, such as `10.208.0.0/12`.
     pub network_range: String,
-    /// Folders of this machine that services may mount, with all below them.
+    /// Host directories that services may mount, including their subdirectories.
     pub allow_host_paths: Vec<PathBuf>,
-    /// The program that writes the firewall, with what goes before it: `nft`.
+    /// The `nft` command line, including any wrapper.
     pub nft: Vec<String>,
-    /// How netd is started when nobody listens on its socket; `None`: it is somebody else's affair, as systemd's.
+    /// The command that starts netd if it is not running; `None` if a supervisor such as systemd does.
     pub netd_command: Option<Vec<String>>,
     /// The installed binary, which an upgrade replaces; `None` if the agent is part of another program.
     pub program: Option<PathBuf>,
@@ -44,17 +44,17 @@ impl Default for Options {
     }
 }
 
-/// One thing that can be set, as the commands of `muster agent` read it.
+/// One setting of the `muster agent` commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
     /// `--data-dir`.
     pub flag: &'static str,
     /// `MUSTER_AGENT_DATA_DIR`.
     pub variable: &'static str,
-    /// Several are joined by commas; empty when there are none.
+    /// Multiple values are comma-separated; empty if there are none.
     pub value: String,
-    /// It is what it would be if nobody said anything.
-    pub is_usual: bool,
+    /// Whether the value is the default.
+    pub is_default: bool,
 }
 
 impl Options {
@@ -63,32 +63,32 @@ impl Options {
         self.data_dir.join("access.log")
     }
 
-    /// What the flags of `muster agent` set: with these another of its commands is about the same agent.
+    /// Returns the flags that make another `muster agent` command address the same agent.
     pub fn settings(&self) -> Vec<Setting> {
-        let usual = Self::default();
+        let defaults = Self::default();
         let path = |path: &Path| path.display().to_string();
-        let paths = |all: &[PathBuf]| all.iter().map(|one| path(one)).collect::<Vec<_>>().join(",");
+        let paths = |all: &[PathBuf]| all.iter().map(|item| path(item)).collect::<Vec<_>>().join(",");
         let all = [
-            ("--identity", "MUSTER_AGENT_IDENTITY", path(&self.identity), path(&usual.identity)),
-            ("--data-dir", "MUSTER_AGENT_DATA_DIR", path(&self.data_dir), path(&usual.data_dir)),
-            ("--run-dir", "MUSTER_AGENT_RUN_DIR", path(&self.run_dir), path(&usual.run_dir)),
-            ("--docker", "MUSTER_AGENT_DOCKER", path(&self.docker), path(&usual.docker)),
+            ("--identity", "MUSTER_AGENT_IDENTITY", path(&self.identity), path(&defaults.identity)),
+            ("--data-dir", "MUSTER_AGENT_DATA_DIR", path(&self.data_dir), path(&defaults.data_dir)),
+            ("--run-dir", "MUSTER_AGENT_RUN_DIR", path(&self.run_dir), path(&defaults.run_dir)),
+            ("--docker", "MUSTER_AGENT_DOCKER", path(&self.docker), path(&defaults.docker)),
             (
                 "--network-range",
                 "MUSTER_AGENT_NETWORK_RANGE",
                 self.network_range.clone(),
-                usual.network_range.clone(),
+                defaults.network_range.clone(),
             ),
             (
                 "--allow-host-path",
                 "MUSTER_AGENT_ALLOW_HOST_PATHS",
                 paths(&self.allow_host_paths),
-                paths(&usual.allow_host_paths),
+                paths(&defaults.allow_host_paths),
             ),
         ];
-        let setting = |(flag, variable, value, usual)| {
-            let is_usual = value == usual;
-            Setting { flag, variable, value, is_usual }
+        let setting = |(flag, variable, value, defaults)| {
+            let is_default = value == defaults;
+            Setting { flag, variable, value, is_default }
         };
         all.map(setting).into()
     }
@@ -118,35 +118,35 @@ impl Options {
         self.data_dir.join("refused")
     }
 
-    /// Which images were pulled for what (R43).
+    /// The record of pulled images (R43).
     pub fn images(&self) -> PathBuf {
         self.data_dir.join("images.json")
     }
 
-    /// Files that containers see.
+    /// The directory of files mounted into containers.
     pub fn files(&self) -> PathBuf {
         self.data_dir.join("files")
     }
 
-    /// Secrets that containers see; never on a disk.
+    /// The directory of secrets mounted into containers; never on disk.
     pub fn secrets(&self) -> PathBuf {
         self.run_dir.join("secrets")
     }
 
-    /// Where netd is asked.
+    /// netd's control socket.
     pub fn netd_socket(&self) -> PathBuf {
         self.run_dir.join("netd.sock")
     }
 
-    /// What the running agent says of itself.
+    /// The running agent's status file.
     pub fn status(&self) -> PathBuf {
         self.run_dir.join("agent.status")
     }
 
-    /// What tells this machine from others, without the line's end.
+    /// Reads the machine id, trimmed.
     ///
     /// # Errors
-    /// When it cannot be read, or is empty.
+    /// If the file cannot be read or is empty.
     pub fn read_machine_id(&self) -> std::io::Result<String> {
         let text = std::fs::read_to_string(&self.machine_id)?;
         let text = text.trim();
@@ -159,8 +159,8 @@ impl Options {
     }
 }
 
-/// Makes a folder that only its owner can look into.
-pub(crate) fn private_folder(path: &Path) -> std::io::Result<()> {
+/// Creates a directory with mode 0700.
+pub(crate) fn create_private_dir(path: &Path) -> std::io::Result<()> {
     use std::os::unix::fs::DirBuilderExt as _;
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }

@@ -21,14 +21,14 @@ use crate::logs::Parts;
 use crate::options::Options;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The most Collectors that one attempt tries.
+/// Maximum number of Collectors tried per attempt.
 const MAX_COLLECTORS: usize = 2;
 
 type Resource = BTreeMap<String, String>;
 
 pub(crate) async fn run(options: Arc<Options>, parts: Parts) {
     tokio::join!(
-        requests::run(options.access_log(), parts.seen.clone()),
+        requests::run(options.access_log(), parts.snapshot.clone()),
         containers::run(options.run_dir.join("log-cursors"), parts)
     );
 }

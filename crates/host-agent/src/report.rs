@@ -1,65 +1,67 @@
-//! What is said of a state and its replicas: whole when a state was applied (STATE-2), and only what changed after that.
+//! Reports on a state and its replicas: in full after a state is applied (STATE-2), and only changes after that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::{DesiredState, Section};
 use host_proto::id::ReplicaId;
 use host_proto::inventory::Inventory;
-use host_proto::message::{LeftVolume, NetSelftest, ReplicaStatus, SectionResult, StateApplied, TakenBlock};
+use host_proto::message::{
+    NetSelftest, OrphanedVolume, ReplicaStatus, SectionResult, StateApplied, UsedSubnet,
+};
 use host_proto::report::{ItemResult, ItemState, Outcome, RefusedReason, ReplicaReport, ReplicaState};
 
-/// What the server was told, on this connection.
+/// Tracks what was reported to the server on this connection.
 #[derive(Debug, Default)]
 pub(crate) struct Reporter {
     replicas: BTreeMap<ReplicaId, ReplicaReport>,
     applied: Option<StateApplied>,
 }
 
-/// How a pass over a state ended.
+/// The result of a reconcile pass.
 #[derive(Debug)]
 pub(crate) struct Pass<'a> {
     pub(crate) state: &'a DesiredState,
-    /// What is not as it should be.
+    /// Items that differ from the desired state.
     pub(crate) items: Vec<ItemResult>,
-    /// Why nothing is known of the containers.
+    /// Why the containers could not be observed.
     pub(crate) engine_error: Option<String>,
-    /// Why the firewall is not in place.
+    /// Why the firewall could not be installed.
     pub(crate) firewall_error: Option<String>,
-    /// Why names and ports are not served as the state says.
+    /// Why netd could not be configured.
     pub(crate) netd_error: Option<String>,
-    /// More would have been removed than the state allows (R33).
+    /// Whether the removal budget was exceeded (R33).
     pub(crate) refused_removals: bool,
     pub(crate) selftest: NetSelftest,
-    /// Blocks of addresses in use; `None` while the engine does not say.
-    pub(crate) blocks: Option<Vec<TakenBlock>>,
-    /// Volumes that the state does not list; `None` while the engine does not say.
-    pub(crate) left_volumes: Option<Vec<LeftVolume>>,
+    /// CIDR blocks in use; `None` while the engine does not respond.
+    pub(crate) blocks: Option<Vec<UsedSubnet>>,
+    /// Volumes that the state does not list; `None` while the engine does not respond.
+    pub(crate) orphaned_volumes: Option<Vec<OrphanedVolume>>,
     pub(crate) inventory: Option<Inventory>,
     pub(crate) duration_ms: u64,
 }
 
 impl Reporter {
-    /// A new connection: what was said in its hello is known, the rest is not.
-    pub(crate) fn reset(&mut self, said: Option<&[ReplicaReport]>) {
+    /// Resets for a new connection, on which only the replicas in `hello` have been reported.
+    pub(crate) fn reset(&mut self, reported: Option<&[ReplicaReport]>) {
         self.applied = None;
-        self.replicas = said
+        self.replicas = reported
             .unwrap_or_default()
             .iter()
             .map(|report| (report.replica_id.clone(), report.clone()))
             .collect();
     }
 
-    /// The replicas that it was told of, and not that they are gone.
+    /// Returns the replicas that were reported and not yet reported as removed.
     pub(crate) fn known(&self) -> impl Iterator<Item = &ReplicaId> {
         self.replicas.keys()
     }
 
-    /// What changed since the last message; `None` when nothing did. Of a replica that is `moving`, and was not seen, it
-    /// is not known that it is gone: its container may be made this moment.
+    /// Returns the changes since the last report, if any. A missing replica with a step in progress is not reported as
+    /// removed, because its container may be being created.
     pub(crate) fn changes(
         &mut self,
         reports: &[ReplicaReport],
-        moving: impl Fn(&ReplicaId) -> bool,
+        in_progress: impl Fn(&ReplicaId) -> bool,
     ) -> Option<ReplicaStatus> {
         let mut changed = Vec::new();
         for report in reports {
@@ -68,19 +70,20 @@ impl Reporter {
                 changed.push(report.clone());
             }
         }
-        let there: BTreeSet<&ReplicaId> = reports.iter().map(|report| &report.replica_id).collect();
-        let gone: Vec<ReplicaId> =
-            self.replicas.keys().filter(|id| !there.contains(id) && !moving(id)).cloned().collect();
-        for id in gone {
+        let present: BTreeSet<&ReplicaId> = reports.iter().map(|report| &report.replica_id).collect();
+        let missing: Vec<ReplicaId> =
+            self.replicas.keys().filter(|id| !present.contains(id) && !in_progress(id)).cloned().collect();
+        for id in missing {
             changed.extend(self.replicas.remove(&id).map(removed));
         }
         (!changed.is_empty()).then_some(ReplicaStatus { replicas: changed })
     }
 
-    /// The result of a pass; `None` when the same was said already.
+    /// Returns the report for a pass, or `None` if it equals the last one.
     pub(crate) fn applied(&mut self, pass: Pass<'_>) -> Option<Box<StateApplied>> {
         let applied = applied(pass);
-        let key = StateApplied { duration_ms: 0, items: without_clocks(&applied.items), ..applied.clone() };
+        let key =
+            StateApplied { duration_ms: 0, items: without_retry_info(&applied.items), ..applied.clone() };
         if self.applied.as_ref() == Some(&key) {
             return None;
         }
@@ -89,8 +92,8 @@ impl Reporter {
     }
 }
 
-/// When something is tried again is no news.
-fn without_clocks(items: &[ItemResult]) -> Vec<ItemResult> {
+/// Clears the retry fields, so that a retry alone does not trigger a report.
+fn without_retry_info(items: &[ItemResult]) -> Vec<ItemResult> {
     items.iter().map(|item| ItemResult { attempts: 0, retry_in_ms: None, ..item.clone() }).collect()
 }
 
@@ -126,7 +129,7 @@ fn applied(pass: Pass<'_>) -> StateApplied {
         removed: Vec::new(),
         net_selftest: Some(pass.selftest),
         blocks: pass.blocks,
-        left_volumes: pass.left_volumes,
+        left_volumes: pass.orphaned_volumes,
         inventory: pass.inventory,
         duration_ms: pass.duration_ms,
     }
@@ -135,7 +138,7 @@ fn applied(pass: Pass<'_>) -> StateApplied {
 fn error_of(section: Section, pass: &Pass<'_>) -> Option<String> {
     match section {
         Section::Networks => pass.engine_error.clone(),
-        // Without the firewall nothing of them was begun (R34).
+        // Without the firewall, none of their steps ran (R34).
         Section::Volumes | Section::Replicas => {
             pass.engine_error.clone().or_else(|| pass.firewall_error.clone())
         }
@@ -149,14 +152,14 @@ fn error_of(section: Section, pass: &Pass<'_>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use host_proto::message::Taker;
+    use host_proto::message::SubnetUser;
 
     use super::*;
 
     fn report(last: &str, state: ReplicaState) -> ReplicaReport {
         let ids =
             (format!("rep_{last}").parse().unwrap(), "svc_1".parse().unwrap(), "rel_1".parse().unwrap());
-        ReplicaReport { container_id: Some("c".to_owned()), ..ReplicaReport::of(ids, "h", state) }
+        ReplicaReport { container_id: Some("c".to_owned()), ..ReplicaReport::new(ids, "h", state) }
     }
 
     fn pass(state: &DesiredState) -> Pass<'_> {
@@ -169,7 +172,7 @@ mod tests {
             refused_removals: false,
             selftest: NetSelftest::default(),
             blocks: None,
-            left_volumes: None,
+            orphaned_volumes: None,
             inventory: None,
             duration_ms: 5,
         }
@@ -188,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn state_2_a_result_says_how_each_section_went_and_is_said_once() {
+    fn state_2_reports_each_section_once() {
         let mut state = DesiredState::empty("e", 3);
         state.seal();
         let mut reporter = Reporter::default();
@@ -203,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn state_10_a_failing_item_makes_it_partial_and_its_retries_are_no_news() {
+    fn state_10_failing_item_makes_the_result_partial_and_retries_are_not_reported() {
         let state = DesiredState::empty("e", 3);
         let mut reporter = Reporter::default();
         let failed = reporter.applied(Pass { items: vec![item()], ..pass(&state) }).unwrap();
@@ -227,30 +230,35 @@ mod tests {
     }
 
     #[test]
-    fn blocks_of_addresses_that_others_took_meanwhile_are_news() {
+    fn changed_used_subnets_are_reported() {
         let state = DesiredState::empty("e", 3);
         let mut reporter = Reporter::default();
-        let block =
-            TakenBlock { by: Taker::Network, block: "10.208.0.0/24".to_owned(), name: "corp".to_owned() };
+        let block = UsedSubnet {
+            by: SubnetUser::Network,
+            block: "10.208.0.0/24".to_owned(),
+            name: "corp".to_owned(),
+        };
         assert!(reporter.applied(Pass { blocks: Some(Vec::new()), ..pass(&state) }).is_some());
         assert_eq!(reporter.applied(Pass { blocks: Some(Vec::new()), ..pass(&state) }), None);
-        let told = reporter.applied(Pass { blocks: Some(vec![block.clone()]), ..pass(&state) }).unwrap();
-        assert_eq!((told.result, told.blocks), (Outcome::Applied, Some(vec![block])));
+        let report_message =
+            reporter.applied(Pass { blocks: Some(vec![block.clone()]), ..pass(&state) }).unwrap();
+        assert_eq!((report_message.result, report_message.blocks), (Outcome::Applied, Some(vec![block])));
     }
 
     #[test]
-    fn r43_volumes_that_the_state_does_not_list_are_told_once() {
+    fn r43_orphaned_volumes_are_reported_once() {
         let state = DesiredState::empty("e", 3);
         let mut reporter = Reporter::default();
-        let left = LeftVolume { volume_id: "vol_1".parse().unwrap(), name: "v".to_owned(), host_id: None };
-        let pass = || Pass { left_volumes: Some(vec![left.clone()]), ..pass(&state) };
-        assert_eq!(reporter.applied(pass()).unwrap().left_volumes, Some(vec![left.clone()]));
+        let orphan =
+            OrphanedVolume { volume_id: "vol_1".parse().unwrap(), name: "v".to_owned(), host_id: None };
+        let pass = || Pass { orphaned_volumes: Some(vec![orphan.clone()]), ..pass(&state) };
+        assert_eq!(reporter.applied(pass()).unwrap().left_volumes, Some(vec![orphan.clone()]));
         assert_eq!(reporter.applied(pass()), None);
-        assert!(reporter.applied(Pass { left_volumes: Some(Vec::new()), ..pass() }).is_some());
+        assert!(reporter.applied(Pass { orphaned_volumes: Some(Vec::new()), ..pass() }).is_some());
     }
 
     #[test]
-    fn only_replicas_that_changed_are_told_and_those_that_are_gone_once() {
+    fn reports_only_changed_replicas_and_removals_once() {
         let mut reporter = Reporter::default();
         let (one, two) = (report("1", ReplicaState::Running), report("2", ReplicaState::Starting));
         reporter.reset(Some(std::slice::from_ref(&one)));
@@ -259,24 +267,24 @@ mod tests {
             std::slice::from_ref(&two)
         );
         assert_eq!(reporter.changes(&[one.clone(), two], |_| false), None);
-        let gone = reporter.changes(std::slice::from_ref(&one), |_| false).unwrap().replicas;
-        assert_eq!((gone.len(), gone[0].state), (1, ReplicaState::Removed));
+        let missing = reporter.changes(std::slice::from_ref(&one), |_| false).unwrap().replicas;
+        assert_eq!((missing.len(), missing[0].state), (1, ReplicaState::Removed));
         assert_eq!(reporter.changes(&[one], |_| false), None);
     }
 
     #[test]
-    fn a_replica_whose_container_may_be_made_this_moment_is_not_called_removed() {
+    fn replica_being_created_is_not_reported_as_removed() {
         let mut reporter = Reporter::default();
-        let making = ReplicaReport { container_id: None, ..report("1", ReplicaState::Creating) };
-        assert!(reporter.changes(std::slice::from_ref(&making), |_| true).is_some());
-        assert_eq!(reporter.changes(&[], |id| *id == making.replica_id), None);
-        let gone = reporter.changes(&[], |_| false).unwrap().replicas;
-        assert_eq!(gone[0].state, ReplicaState::Removed);
+        let creating = ReplicaReport { container_id: None, ..report("1", ReplicaState::Creating) };
+        assert!(reporter.changes(std::slice::from_ref(&creating), |_| true).is_some());
+        assert_eq!(reporter.changes(&[], |id| *id == creating.replica_id), None);
+        let missing = reporter.changes(&[], |_| false).unwrap().replicas;
+        assert_eq!(missing[0].state, ReplicaState::Removed);
         assert_eq!(reporter.changes(&[], |_| false), None);
     }
 
     #[test]
-    fn names_and_ports_that_are_not_served_are_no_part_of_what_is_applied() {
+    fn netd_or_firewall_error_fails_the_routes_and_dns_sections() {
         let state = DesiredState::empty("e", 3);
         let down = Pass { netd_error: Some("netd is not running".to_owned()), ..pass(&state) };
         let open = Pass { firewall_error: Some("nft: no such file".to_owned()), ..pass(&state) };

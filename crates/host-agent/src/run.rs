@@ -1,5 +1,5 @@
-//! The agent, put together in one place: which tasks there are and what each of them has. They end when the link has said
-//! goodbye; containers and netd go on (R39, R41).
+//! Assembles the agent's tasks and their dependencies. They end after the link has sent `goodbye`; containers and netd
+//! keep running (R39, R41).
 
 use std::fs::{File, OpenOptions};
 use std::future::Future;
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host_proto::Mark;
+use host_proto::StateVersion;
 use host_proto::agent::{Position, Session, Settings};
 use host_proto::message::{HostLogLevel, HostLogSource};
 use nix::fcntl::{Flock, FlockArg};
@@ -19,63 +19,60 @@ use crate::cache::{Cache, CacheError, Cached};
 use crate::clock::{Clock, wall};
 use crate::dial::Endpoint;
 use crate::domains::IngressTask;
-use crate::handles::{LinkHandle, Snapshot, ToLink, Told};
-use crate::hostlog::{About, HostLog};
+use crate::handles::{LinkHandle, ReceivedState, Snapshot, ToLink};
+use crate::hostlog::{HostLog, LogSubject};
 use crate::identity::{Identity, IdentityError, Joined};
 use crate::images::{Collector, Images};
 use crate::link::{self, Link, Machine, chain};
 use crate::logs::{self, Logs};
 use crate::net::Net;
-use crate::options::{Options, private_folder};
+use crate::options::{Options, create_private_dir};
 use crate::status::StatusFile;
 use crate::tasks;
 use crate::telemetry::Telemetry;
-use crate::trust::{self, BadTrust};
+use crate::trust::{self, TrustError};
 use crate::upgrade::{self, Startup, Upgrader};
 use crate::worker::{self, Engines, Worker};
 
-/// A goodbye takes no longer.
-const LEAVE_WITHIN: Duration = Duration::from_secs(6);
-/// Older copies of a state are good for networking only: what ran then may run elsewhere now.
-const OLD: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+/// Timeout for a graceful disconnect.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
+/// An older cached state is used only for networking, because its replicas may since run elsewhere.
+const MAX_CACHE_AGE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// Why the agent could not run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// There is no identity.
+    /// The identity is missing or unreadable.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// A setting is wrong.
+    /// A setting is invalid.
     #[error("{0}")]
     Setting(String),
-    /// The server's certificate cannot be checked.
+    /// The trust anchors are invalid.
     #[error(transparent)]
-    Trust(#[from] BadTrust),
-    /// A folder or file of ours.
+    Trust(#[from] TrustError),
+    /// A file or directory could not be accessed.
     #[error("{}", path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// Another agent runs with the same folders.
+    /// Another agent is running with the same directories.
     #[error("another agent is already running and holds the lock {}", path.display())]
     Running {
-        /// What it holds.
+        /// The lock file.
         path: PathBuf,
     },
 }
 
-/// Runs the agent until `shutdown` is ready, then says goodbye. Whatever fails on the way to the server is tried again;
-/// nothing but a wrong setting ends it.
+/// Runs the agent until `shutdown` completes, then disconnects gracefully. Connection failures are retried forever.
 ///
 /// # Errors
-/// See [`RunError`]: all before it begins.
+/// See `RunError`. All occur during startup.
 pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result<(), RunError> {
     let mut shutdown = std::pin::pin!(shutdown);
-    // First: an agent on trial changes the identity file.
+    // This comes first, because an agent on trial changes the identity file.
     let Startup::Run(last_upgrade) = upgrade::settle(&options, &mut shutdown).await? else { return Ok(()) };
     let (identity, joined) = Identity::read_joined(&options.identity)?;
     let machine_id = options
@@ -87,7 +84,7 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
     let _lock = lock(&options, "agent.lock")?;
     let log = HostLog::default();
     let cache = Cache::new(options.cache(), joined.host_id.clone(), identity.cache_key());
-    let cached = recall(&cache, &log);
+    let cached = load_cache(&cache, &log);
     let machine = Machine {
         options: Arc::new(options.clone()),
         machine_id,
@@ -105,11 +102,11 @@ pub async fn run(options: Options, shutdown: impl Future<Output = ()>) -> Result
             () = upgrader.staged() => staged = true,
         }
     };
-    start.go(upgrader.clone(), stop).await;
+    start.run_tasks(upgrader.clone(), stop).await;
     program.filter(|_| staged).map_or(Ok(()), |program| Err(upgrade::restart(&program)))
 }
 
-/// Everything that was read.
+/// Everything loaded at startup.
 struct Start {
     options: Options,
     identity: Identity,
@@ -124,34 +121,34 @@ struct Start {
 }
 
 impl Start {
-    /// Starts the tasks, and ends them.
-    async fn go(self, upgrader: Upgrader, shutdown: impl Future<Output = ()>) {
+    /// Starts the tasks and stops them on shutdown.
+    async fn run_tasks(self, upgrader: Upgrader, shutdown: impl Future<Output = ()>) {
         let clock = Clock::start();
         let options = Arc::new(self.options);
         let status = StatusFile::new(&options);
         let (to_link, link_inbox) = mpsc::unbounded_channel();
         let handle = LinkHandle(to_link);
         let (to_worker, worker_inbox) = mpsc::channel(64);
-        let (requests, asked) = mpsc::channel(256);
-        let (see, seen) = watch::channel(Snapshot::default());
-        let (share, engine) = watch::channel(None);
-        let (connect, online) = watch::channel(None);
-        let collector = Collector::new(Images::open(options.images()), seen.clone());
+        let (requests, request_rx) = mpsc::channel(256);
+        let (snapshot_tx, snapshot) = watch::channel(Snapshot::default());
+        let (engine_tx, engine) = watch::channel(None);
+        let (online_tx, online) = watch::channel(None);
+        let collector = Collector::new(Images::open(options.images()), snapshot.clone());
         let worker = Worker::new(worker::Parts {
-            engines: Engines::new(&options, self.joined.host_id.clone(), share),
+            engines: Engines::new(&options, self.joined.host_id.clone(), engine_tx),
             net: Net::new(&options, self.range, self.log.clone()),
             clock,
             log: self.log.clone(),
             status: status.clone(),
             collector: collector.clone(),
             link: handle.clone(),
-            seen: see,
-            cached: self.cached.as_ref().map(usable),
+            snapshot: snapshot_tx,
+            cached: self.cached.as_ref().map(applicable_state),
             seed: seed(),
         });
         let parts = logs::Parts {
             engine: engine.clone(),
-            seen: seen.clone(),
+            snapshot: snapshot.clone(),
             online: online.clone(),
             link: handle.clone(),
         };
@@ -162,7 +159,7 @@ impl Start {
             mesh: crate::net::mesh::watch(host_drivers::netd::Client::new(options.netd_socket())),
             options: options.clone(),
             log: self.log.clone(),
-            seen: seen.clone(),
+            snapshot: snapshot.clone(),
             online,
             link: handle.clone(),
         };
@@ -175,16 +172,16 @@ impl Start {
             endpoint: self.endpoint,
             tls: self.tls,
             cache: self.cache,
-            told: self.cached.as_ref().map(told),
+            received: self.cached.as_ref().map(received_state),
             clock,
             log: self.log,
             status: status.clone(),
             worker: to_worker,
             requests,
             tasks: tasks::start(tasks::Host::new(&options, &parts, collector)),
-            online: connect,
+            online: online_tx,
             ingress,
-            seen,
+            snapshot,
             handle: handle.clone(),
             engine,
             upgrader,
@@ -192,7 +189,7 @@ impl Start {
         let others = [
             tokio::spawn(worker.run(worker_inbox)),
             tokio::spawn(crate::otlp::run(options.clone(), parts.clone())),
-            tokio::spawn(Logs::new(parts).run(asked)),
+            tokio::spawn(Logs::new(parts).run(request_rx)),
             tokio::spawn(telemetry.run()),
             tokio::spawn(domains.run()),
         ];
@@ -212,18 +209,18 @@ async fn run_link<T>(
 ) {
     tokio::select! {
         () = shutdown => {
-            handle.tell(ToLink::Stop("the agent was stopped".to_owned()));
-            let _ = tokio::time::timeout(LEAVE_WITHIN, &mut link).await;
+            handle.send_command(ToLink::Stop("the agent was stopped".to_owned()));
+            let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, &mut link).await;
         }
         _ = &mut link => {}
     }
     link.abort();
 }
 
-/// Makes the folders, and holds the lock: two agents would fight over the same containers.
+/// Creates the directories and takes the lock that keeps two agents from managing the same containers.
 pub(crate) fn lock(options: &Options, name: &str) -> Result<Flock<File>, RunError> {
-    for folder in [&options.data_dir, &options.run_dir] {
-        private_folder(folder).map_err(|source| RunError::File { path: folder.clone(), source })?;
+    for dir in [&options.data_dir, &options.run_dir] {
+        create_private_dir(dir).map_err(|source| RunError::File { path: dir.clone(), source })?;
     }
     let path = options.run_dir.join(name);
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
@@ -231,51 +228,51 @@ pub(crate) fn lock(options: &Options, name: &str) -> Result<Flock<File>, RunErro
     Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|_| RunError::Running { path })
 }
 
-/// What the addresses of all networks come from.
+/// Parses the address pool of all networks.
 pub(crate) fn network_range(options: &Options) -> Result<Subnet, RunError> {
     let bad =
         |reason: String| RunError::Setting(format!("network range {:?}: {reason}", options.network_range));
-    options.network_range.parse().map_err(|error: reconcile::firewall::BadBlock| bad(error.to_string()))
+    options.network_range.parse().map_err(|error: reconcile::firewall::InvalidCidr| bad(error.to_string()))
 }
 
-/// What the cache holds; one that cannot be used is told and not applied (STATE-12).
-pub(crate) fn recall(cache: &Cache, log: &HostLog) -> Option<Cached> {
+/// Loads the cached state. An unusable cache is logged and not applied (STATE-12).
+pub(crate) fn load_cache(cache: &Cache, log: &HostLog) -> Option<Cached> {
     match cache.load() {
         Ok(cached) => {
             if let Some(cached) = &cached {
-                log.know(&told(cached).whole(), &[]);
+                log.set_secrets(&received_state(cached).merged(), &[]);
             }
             cached
         }
         Err(error) => {
             let text = chain(&error);
             let text = match error {
-                CacheError::SetAside { .. } => format!("{text}; none of it is applied"),
+                CacheError::Quarantined { .. } => format!("{text}; none of it is applied"),
                 CacheError::Io { .. } => text,
             };
             tracing::error!("{text}");
-            log.push(HostLogLevel::Error, HostLogSource::Agent, About::default(), &text);
+            log.push(HostLogLevel::Error, HostLogSource::Agent, LogSubject::default(), &text);
             None
         }
     }
 }
 
-/// The part of a kept state that may be worked towards.
-pub(crate) fn usable(cached: &Cached) -> Told {
-    let mut known = told(cached);
-    if cached.age > OLD {
+/// Returns the part of a cached state that is safe to apply.
+pub(crate) fn applicable_state(cached: &Cached) -> ReceivedState {
+    let mut received = received_state(cached);
+    if cached.age > MAX_CACHE_AGE {
         tracing::warn!("the cached desired state is older than 30 days; restoring only its networks");
-        for state in std::iter::once(&mut known.state).chain(&mut known.unclaimed) {
+        for state in std::iter::once(&mut received.state).chain(&mut received.unclaimed) {
             let state = Arc::make_mut(state);
             state.replicas.clear();
         }
     }
-    known
+    received
 }
 
-/// What was kept, as it came.
-pub(crate) fn told(cached: &Cached) -> Told {
-    Told {
+/// Converts a cached state without filtering it.
+pub(crate) fn received_state(cached: &Cached) -> ReceivedState {
+    ReceivedState {
         state: Arc::new(cached.state.clone()),
         adopt: cached.adopting,
         unclaimed: cached.unclaimed.clone().map(Arc::new),
@@ -287,16 +284,16 @@ fn settings(joined: &Joined, cached: Option<&Cached>) -> Settings {
         session_secret: joined.session_secret.clone(),
         has_previous_token: joined.previous_token.is_some(),
         position: cached.map(|cached| Position {
-            mark: Mark::new(cached.state.epoch.clone(), cached.state.generation),
+            mark: StateVersion::new(cached.state.epoch.clone(), cached.state.generation),
             adopting: cached.adopting,
         }),
     }
 }
 
-/// Jitter needs to differ between hosts, no more.
+/// Returns a jitter seed, which only needs to differ between hosts.
 fn seed() -> u64 {
     let mut bytes = [0; 8];
-    // Without random numbers the time of the start is different enough.
+    // The start time is a good enough fallback.
     if getrandom::fill(&mut bytes).is_err() {
         return crate::clock::wall_us();
     }

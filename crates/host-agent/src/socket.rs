@@ -1,5 +1,5 @@
-//! The WebSocket: handshake, and frames both ways at once. The only module that knows the WebSocket library. Texts are
-//! deflated without context takeover (R21, R23), and no message is longer than 16 MiB after inflation (REQ-11, R22).
+//! The WebSocket: handshake and full-duplex framing. This is the only module that uses the WebSocket library. Text is
+//! deflated without context takeover (R21, R23), and messages are limited to 16 MiB after decompression (REQ-11, R22).
 
 mod open;
 mod pump;
@@ -9,57 +9,57 @@ use host_proto::message::CloseCode;
 use host_proto::stream::Mux;
 use tokio::sync::mpsc;
 
-pub(crate) use open::{Way, problem};
+pub(crate) use open::{ConnectParams, problem};
 use pump::Pump;
 
-/// What the owner of the connection asks for.
+/// A command from the link task.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum SocketCommand {
     Text(String),
     Ping,
     Close(CloseCode, String),
 }
 
-/// Something that happened on a connection, with its number: what comes late from an older one is dropped.
-pub(crate) type Happened = (u64, Input);
+/// A session input tagged with its connection number, so that late events of an earlier connection are dropped.
+pub(crate) type SocketEvent = (u64, Input);
 
-/// Opens a connection and carries frames until it ends. Says `Connected`, then `Text`, `Heard` and `Sent`, and at the end
+/// Opens a connection and transfers frames until it ends. Emits `Connected`, then frame and write events, and finally
 /// `Failed`.
 pub(crate) async fn run(
-    way: Way,
+    params: ConnectParams,
     number: u64,
     streams: Mux,
-    mut orders: mpsc::UnboundedReceiver<Order>,
-    happened: mpsc::Sender<Happened>,
+    mut commands: mpsc::UnboundedReceiver<SocketCommand>,
+    events: mpsc::Sender<SocketEvent>,
 ) {
-    let failure = match open::open(&way, streams).await {
-        Ok(pump) => carry(pump, number, &mut orders, &happened).await,
+    let failure = match open::open(&params, streams).await {
+        Ok(pump) => run_pump(pump, number, &mut commands, &events).await,
         Err(failure) => failure,
     };
-    // Nobody listens any more when the agent ends.
-    let _ = happened.send((number, Input::Failed(failure))).await;
+    // The receiver is gone if the agent is shutting down.
+    let _ = events.send((number, Input::Failed(failure))).await;
 }
 
-async fn carry(
+async fn run_pump(
     mut pump: Pump,
     number: u64,
-    orders: &mut mpsc::UnboundedReceiver<Order>,
-    happened: &mpsc::Sender<Happened>,
+    commands: &mut mpsc::UnboundedReceiver<SocketCommand>,
+    events: &mpsc::Sender<SocketEvent>,
 ) -> Failure {
     let mut next = Some(Input::Connected);
     loop {
         if let Some(input) = next.take()
-            && happened.send((number, input)).await.is_err()
+            && events.send((number, input)).await.is_err()
         {
             return Failure::Broken("the agent is shutting down".to_owned());
         }
         tokio::select! {
             step = pump.step() => match step {
-                pump::Step::Happened(input) => next = Some(input),
+                pump::Step::Event(input) => next = Some(input),
                 pump::Step::Ended(failure) => return failure,
             },
-            order = orders.recv() => match order {
-                Some(order) => pump.order(order),
+            order = commands.recv() => match order {
+                Some(order) => pump.handle_command(order),
                 None => return Failure::Broken("the agent is shutting down".to_owned()),
             },
         }

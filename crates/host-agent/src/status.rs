@@ -1,4 +1,4 @@
-//! What the running agent says of itself, in a file in memory that `muster agent status` reads; and that reading.
+//! The running agent's status, kept in a tmpfs file that `muster agent status` reads.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,46 +9,42 @@ use crate::clock::wall;
 use crate::identity::{Identity, IdentityError};
 use crate::options::Options;
 
-/// How an agent stands.
+/// The status of a running agent.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Running {
-    /// Its process.
     pub pid: u32,
-    /// Its version.
     pub version: String,
     /// Whether it is connected.
     pub online: bool,
-    /// Since when it is, or is not, RFC 3339.
+    /// When `online` last changed, RFC 3339.
     pub since: String,
-    /// Why it is not.
+    /// Why it is offline.
     pub reason: Option<String>,
-    /// Whether the control plane said that it does not list this host any more.
+    /// Whether the control plane reported that this host was removed.
     pub removed: bool,
-    /// Of which epoch.
+    /// Epoch of the current state.
     pub epoch: String,
-    /// The state that it works on.
+    /// Generation of the current state.
     pub generation: u64,
-    /// What is not as it should be, in words.
+    /// Descriptions of the items that differ from the desired state.
     pub items: Vec<String>,
-    /// Replicas, and those of them that are not as they should be.
+    /// Number of replicas.
     pub replicas: usize,
 }
 
-/// What is known about the host on this machine.
+/// The status of the host on this machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// Its name.
     pub name: String,
-    /// Its identifier.
     pub host_id: String,
-    /// Where it connects.
+    /// The server URL.
     pub server: String,
-    /// What its agent says; `None` when none runs.
+    /// `None` if no agent is running.
     pub running: Option<Running>,
 }
 
-/// The file, kept up to date.
+/// Keeps the status file up to date.
 #[derive(Debug, Clone)]
 pub(crate) struct StatusFile {
     path: PathBuf,
@@ -67,7 +63,7 @@ impl StatusFile {
     }
 
     pub(crate) fn online(&self) {
-        self.change(|running| {
+        self.update(|running| {
             running.online = true;
             running.since = wall();
             running.reason = None;
@@ -76,11 +72,11 @@ impl StatusFile {
     }
 
     pub(crate) fn removed(&self) {
-        self.change(|running| running.removed = true);
+        self.update(|running| running.removed = true);
     }
 
     pub(crate) fn offline(&self, reason: &str) {
-        self.change(|running| {
+        self.update(|running| {
             if running.online || running.reason.is_none() {
                 running.since = wall();
             }
@@ -90,19 +86,25 @@ impl StatusFile {
     }
 
     pub(crate) fn state(&self, epoch: &str, generation: u64) {
-        self.change(|running| (running.epoch, running.generation) = (epoch.to_owned(), generation));
+        self.update(|running| {
+            running.epoch = epoch.to_owned();
+            running.generation = generation;
+        });
     }
 
     pub(crate) fn applied(&self, items: Vec<String>, replicas: usize) {
-        self.change(|running| (running.items, running.replicas) = (items, replicas));
+        self.update(|running| {
+            running.items = items;
+            running.replicas = replicas;
+        });
     }
 
     pub(crate) fn remove(&self) {
         let _ = std::fs::remove_file(&self.path);
     }
 
-    /// Written when something changed. That it cannot be written keeps nothing from working.
-    fn change(&self, change: impl FnOnce(&mut Running)) {
+    /// Applies a change and writes the file if it differs. A failed write is harmless.
+    fn update(&self, change: impl FnOnce(&mut Running)) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         let before = running.clone();
         change(&mut running);
@@ -115,20 +117,20 @@ impl StatusFile {
 }
 
 fn write(path: &Path, running: &Running) -> std::io::Result<()> {
-    let beside = path.with_extension("new");
-    std::fs::write(&beside, serde_json::to_vec(running)?)?;
-    std::fs::rename(beside, path)
+    let temp_path = path.with_extension("new");
+    std::fs::write(&temp_path, serde_json::to_vec(running)?)?;
+    std::fs::rename(temp_path, path)
 }
 
-/// What is known about the host on this machine.
+/// Returns the status of the host on this machine.
 ///
 /// # Errors
-/// When it is none.
+/// If the machine has not joined.
 pub fn status(options: &Options) -> Result<Status, IdentityError> {
     let (_, joined) = Identity::read_joined(&options.identity)?;
     let text = std::fs::read(options.status()).ok();
     let running = text.and_then(|text| serde_json::from_slice::<Running>(&text).ok());
-    // A file outlives an agent that was killed.
+    // The file outlives an agent that was killed.
     let alive = |running: &Running| Path::new(&format!("/proc/{}", running.pid)).exists();
     Ok(Status {
         name: joined.name,
@@ -143,16 +145,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn that_the_host_was_removed_is_kept_until_it_is_connected_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let options = Options { run_dir: folder.path().to_owned(), ..Options::default() };
-        let said = || serde_json::from_slice::<Running>(&std::fs::read(options.status()).unwrap()).unwrap();
+    fn removed_flag_stays_until_reconnected() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options { run_dir: dir.path().to_owned(), ..Options::default() };
+        let stored = || serde_json::from_slice::<Running>(&std::fs::read(options.status()).unwrap()).unwrap();
         let file = StatusFile::new(&options);
         file.online();
         file.removed();
         file.offline("the server closed the connection");
-        assert!(said().removed && !said().online, "{:?}", said());
+        assert!(stored().removed && !stored().online, "{:?}", stored());
         file.online();
-        assert!(!said().removed, "it is a host again");
+        assert!(!stored().removed, "it is a host again");
     }
 }

@@ -16,12 +16,12 @@ use host_proto::stream::{Channel, ExecOpen, Payload, Reset, ResetCode, Stream, T
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// The most bytes read from a socket at once.
-const READ: usize = 64 << 10;
-/// The most output that is buffered for a process that has exited: more than the engine and the pipes hold.
+/// Maximum bytes per socket read.
+const READ_BUFFER_SIZE: usize = 64 << 10;
+/// Maximum output buffered after a process exits. This exceeds what the engine and the pipes can hold.
 const FINAL_OUTPUT: usize = 4 << 20;
 
-/// A container that may be entered.
+/// A container that exec sessions and tunnels may access.
 pub(crate) struct Target {
     engine: Arc<Engine>,
     container: String,
@@ -58,7 +58,7 @@ pub(crate) async fn exec(stream: Stream, target: Result<Target, Reset>, open: Ex
         tokio::select! {
             result = copy_output(&stream, output, &process) => result,
             result = copy_input(&stream, input, open.tty.is_some()) => result,
-            reset = obey_controls(&stream, &process) => Err(reset),
+            reset = forward_controls(&stream, &process) => Err(reset),
         }
     };
     if let Err(reset) = session.await {
@@ -116,7 +116,7 @@ async fn copy_input(stream: &Stream, mut input: impl AsyncWrite + Unpin, tty: bo
     }
 }
 
-async fn obey_controls(stream: &Stream, process: &Process) -> Reset {
+async fn forward_controls(stream: &Stream, process: &Process) -> Reset {
     loop {
         match stream.control().await {
             Ok(Payload::Resize(size)) => process.resize(size).await,
@@ -165,7 +165,7 @@ async fn copy_both(stream: &Stream, socket: &mut TcpStream) -> Result<(), Reset>
         Ok(writer.shutdown().await.map_err(aborted))
     };
     let download = async {
-        let mut buffer = Vec::with_capacity(READ);
+        let mut buffer = Vec::with_capacity(READ_BUFFER_SIZE);
         while reader.read_buf(&mut buffer).await.map_err(aborted)? > 0 {
             stream.send(Channel::Out, &buffer).await?;
             buffer.clear();

@@ -23,21 +23,21 @@ use tokio_util::task::AbortOnDropHandle;
 use self::log::Log;
 use crate::handles::{LinkHandle, Snapshot};
 use crate::images::Collector;
-use crate::options::{Options, private_folder};
+use crate::options::{Options, create_private_dir};
 
 /// How long the record of a task outlives its last change.
-const KEEP: Duration = Duration::from_hours(8 * 24);
-/// The pause between two log messages of a task.
+const RECORD_RETENTION: Duration = Duration::from_hours(8 * 24);
+/// Interval between log messages of a task.
 const LOG_INTERVAL: Duration = Duration::from_millis(100);
-/// How many builds run at once.
-const BUILDS: usize = 2;
+/// Maximum number of concurrent builds.
+const MAX_CONCURRENT_BUILDS: usize = 2;
 
-/// What every task works with.
+/// Dependencies shared by all tasks.
 #[derive(Clone)]
 pub(crate) struct Host {
     options: Arc<Options>,
     engine: watch::Receiver<Option<Arc<Engine>>>,
-    seen: watch::Receiver<Snapshot>,
+    snapshot: watch::Receiver<Snapshot>,
     link: LinkHandle,
     collector: Collector,
 }
@@ -47,7 +47,7 @@ impl Host {
         Self {
             options: options.clone(),
             engine: logs.engine.clone(),
-            seen: logs.seen.clone(),
+            snapshot: logs.snapshot.clone(),
             link: logs.link.clone(),
             collector,
         }
@@ -60,7 +60,7 @@ struct Task {
     /// Its own directory, for scratch files too.
     directory: PathBuf,
     log: Log,
-    /// An earlier run of the agent had already begun it.
+    /// Whether an earlier run of the agent started it.
     resumed: bool,
     cancel: CancellationToken,
     started: SystemTime,
@@ -81,12 +81,12 @@ impl Task {
 
     /// Runs `work` until it ends, the task is cancelled, or its time is up.
     async fn bounded<T>(&self, work: impl Future<Output = T>) -> Result<T, Outcome> {
-        let left = self.timeout.saturating_sub(self.started.elapsed().unwrap_or_default());
+        let remaining = self.timeout.saturating_sub(self.started.elapsed().unwrap_or_default());
         tokio::select! {
             biased;
             () = self.cancel.cancelled() => Err(Outcome::new(Status::Cancelled, "it was cancelled")),
             done = work => Ok(done),
-            () = tokio::time::sleep(left) => {
+            () = tokio::time::sleep(remaining) => {
                 Err(Outcome::new(Status::TimedOut, format!("it exceeded its timeout of {} s", self.timeout.as_secs())))
             }
         }
@@ -110,7 +110,7 @@ pub(crate) fn start(host: Host) -> mpsc::UnboundedSender<ToAgent> {
 
 async fn serve(host: Host, mut requests: mpsc::UnboundedReceiver<ToAgent>) {
     let root = host.options.data_dir.join("tasks");
-    let builds = Arc::new(Semaphore::new(BUILDS));
+    let builds = Arc::new(Semaphore::new(MAX_CONCURRENT_BUILDS));
     let mut tasks: HashMap<TaskId, Entry> = HashMap::new();
     while let Some(request) = requests.recv().await {
         let (id, offset, timeout_ms) = match &request {
@@ -145,7 +145,7 @@ async fn serve(host: Host, mut requests: mpsc::UnboundedReceiver<ToAgent>) {
     }
 }
 
-/// Records that a task has begun. The error is its outcome: the stored one, or why it cannot run.
+/// Records that a task has started. The error is its outcome: the stored one, or why it cannot run.
 fn open(host: &Host, directory: &Path, timeout_ms: u64, cancel: CancellationToken) -> Result<Task, Outcome> {
     if let Ok(stored) = fs::read(directory.join("outcome")) {
         let unreadable = |_| Outcome::new(Status::Lost, "its stored outcome is unreadable");
@@ -153,15 +153,15 @@ fn open(host: &Host, directory: &Path, timeout_ms: u64, cancel: CancellationToke
     }
     let marker = directory.join("started");
     let resumed = marker.exists();
-    let begin = || {
-        private_folder(directory)?;
+    let start = || {
+        create_private_dir(directory)?;
         if !resumed {
             crate::atomic::replace(&marker, &[])?;
         }
         io::Result::Ok((marker.metadata()?.modified()?, Log::open(directory)?))
     };
     let (started, log) =
-        begin().map_err(|error| Outcome::failed(format!("{}: {error}", directory.display())))?;
+        start().map_err(|error| Outcome::failed(format!("{}: {error}", directory.display())))?;
     let timeout = Duration::from_millis(timeout_ms);
     Ok(Task { host: host.clone(), directory: directory.to_owned(), log, resumed, cancel, started, timeout })
 }
@@ -224,7 +224,8 @@ fn sweep(root: &Path) {
     for entry in fs::read_dir(root).into_iter().flatten().flatten() {
         let age = entry.metadata().and_then(|it| it.modified()).ok().and_then(|it| it.elapsed().ok());
         // An acknowledged task has no log, and only guards against a repeated request.
-        let keep = if entry.path().join(log::FILE).exists() { KEEP } else { Duration::from_hours(24) };
+        let keep =
+            if entry.path().join(log::FILE).exists() { RECORD_RETENTION } else { Duration::from_hours(24) };
         if age.is_some_and(|it| it > keep) {
             let _ = fs::remove_dir_all(entry.path());
         }

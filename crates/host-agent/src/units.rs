@@ -1,5 +1,5 @@
-//! Units of systemd: what puts the network in place before the container engine (R41), netd, and the agent. netd is a unit
-//! of its own, so that neither a stop nor an update of the agent touches it, and containers belong to none of them (R39).
+//! The systemd units: network setup before the container engine (R41), netd and the agent. netd has its own unit, so
+//! that stopping or upgrading the agent does not affect it. Containers belong to none of them (R39).
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -9,41 +9,39 @@ use crate::options::{Options, Setting};
 /// The three units, in the order in which they start.
 pub const UNITS: [&str; 3] = ["muster-boot", "muster-netd", "muster-agent"];
 
-/// Where units lie.
-const FOLDER: &str = "/etc/systemd/system";
+/// Directory of the unit files.
+const UNIT_DIR: &str = "/etc/systemd/system";
 /// The proxy variables that `join` ran with. They may hold a password, and unit files are world-readable.
 const PROXY_FILE: &str = "/etc/systemd/system/muster-agent.env";
 /// Services that flush the ruleset when they start.
 const FIREWALLS: &str =
     "nftables.service netfilter-persistent.service iptables.service firewalld.service ufw.service";
-/// Is there when systemd runs this machine.
-const RUNNING: &str = "/run/systemd/system";
+/// Exists if the machine runs systemd.
+const SYSTEMD_MARKER: &str = "/run/systemd/system";
 
-/// Why units are not in place.
+/// An error from installing or removing units.
 #[derive(Debug, thiserror::Error)]
 pub enum UnitError {
     /// A file cannot be written or removed.
     #[error("{}", path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// systemctl did not do it.
-    #[error("`systemctl {what}` failed: {said}")]
+    /// `systemctl` failed.
+    #[error("`systemctl {arguments}` failed: {stderr}")]
     Systemctl {
-        /// What was asked for.
-        what: String,
-        /// In its words.
-        said: String,
+        /// Its arguments.
+        arguments: String,
+        /// Its error output.
+        stderr: String,
     },
 }
 
-/// Whether systemd runs this machine.
+/// Whether the machine runs systemd.
 pub fn has_systemd() -> bool {
-    Path::new(RUNNING).exists()
+    Path::new(SYSTEMD_MARKER).exists()
 }
 
 /// Writes the units, enables and starts them.
@@ -53,28 +51,28 @@ pub fn has_systemd() -> bool {
 pub async fn install(program: &Path, options: &Options) -> Result<(), UnitError> {
     for name in UNITS {
         let path = path_of(name);
-        std::fs::write(&path, text(name, program, options))
+        std::fs::write(&path, render_unit(name, program, options))
             .map_err(|source| UnitError::File { path, source })?;
     }
     save_proxy().map_err(|source| UnitError::File { path: PROXY_FILE.into(), source })?;
     systemctl(&["daemon-reload"]).await?;
     let [boot, netd, agent] = UNITS;
     systemctl(&["enable", "--quiet", boot, netd, agent]).await?;
-    // Started anew, so that a second join with another binary takes effect.
+    // Restart, so that a second join with another binary takes effect.
     systemctl(&["restart", boot, netd, agent]).await
 }
 
-/// Stops, disables and removes these units; those that are not there are left out.
+/// Stops, disables and removes these units, skipping any that are not installed.
 ///
 /// # Errors
-/// See [`UnitError`].
+/// See `UnitError`.
 pub async fn remove(units: &[&str]) -> Result<(), UnitError> {
-    let there: Vec<&str> = units.iter().copied().filter(|name| path_of(name).exists()).collect();
-    if there.is_empty() || !has_systemd() {
+    let installed: Vec<&str> = units.iter().copied().filter(|name| path_of(name).exists()).collect();
+    if installed.is_empty() || !has_systemd() {
         return Ok(());
     }
-    systemctl(&[["disable", "--quiet", "--now"].as_slice(), &there].concat()).await?;
-    for name in there {
+    systemctl(&[["disable", "--quiet", "--now"].as_slice(), &installed].concat()).await?;
+    for name in installed {
         let path = path_of(name);
         // Only the agent has an environment file.
         let _ = std::fs::remove_file(path.with_extension("env"));
@@ -85,7 +83,7 @@ pub async fn remove(units: &[&str]) -> Result<(), UnitError> {
 
 fn save_proxy() -> io::Result<()> {
     // A temporary file has mode 0600.
-    let mut file = tempfile::NamedTempFile::new_in(FOLDER)?;
+    let mut file = tempfile::NamedTempFile::new_in(UNIT_DIR)?;
     for name in outbound::proxy::VARIABLES.as_flattened() {
         if let Ok(value) = std::env::var(name) {
             writeln!(file, "{name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))?;
@@ -95,20 +93,20 @@ fn save_proxy() -> io::Result<()> {
 }
 
 fn path_of(name: &str) -> PathBuf {
-    Path::new(FOLDER).join(format!("{name}.service"))
+    Path::new(UNIT_DIR).join(format!("{name}.service"))
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<(), UnitError> {
-    let failed = |said: String| UnitError::Systemctl { what: arguments.join(" "), said };
-    let done = tokio::process::Command::new("systemctl").args(arguments).output().await;
-    let done = done.map_err(|error| failed(error.to_string()))?;
-    if done.status.success() {
+    let failed = |stderr: String| UnitError::Systemctl { arguments: arguments.join(" "), stderr };
+    let output = tokio::process::Command::new("systemctl").args(arguments).output().await;
+    let output = output.map_err(|error| failed(error.to_string()))?;
+    if output.status.success() {
         return Ok(());
     }
-    Err(failed(String::from_utf8_lossy(&done.stderr).trim().to_owned()))
+    Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
 }
 
-fn text(name: &str, program: &Path, options: &Options) -> String {
+fn render_unit(name: &str, program: &Path, options: &Options) -> String {
     let program = program.display();
     let environment = environment(options);
     match name {
@@ -135,10 +133,10 @@ fn text(name: &str, program: &Path, options: &Options) -> String {
     }
 }
 
-/// What differs from the usual, as variables that the commands of `muster agent` read.
+/// Renders the non-default settings as `Environment=` lines.
 fn environment(options: &Options) -> String {
     let line = |it: Setting| format!("Environment={}={}\n", it.variable, it.value);
-    options.settings().into_iter().filter(|it| !it.is_usual).map(line).collect()
+    options.settings().into_iter().filter(|it| !it.is_default).map(line).collect()
 }
 
 #[cfg(test)]
@@ -146,22 +144,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_say_only_what_differs_from_the_usual_and_what_comes_before_the_engine() {
+    fn units_set_only_non_default_variables_and_start_before_the_engine() {
         let program = Path::new("/usr/local/bin/muster");
-        let usual = text("muster-agent", program, &Options::default());
+        let default_unit = render_unit("muster-agent", program, &Options::default());
         assert!(
-            usual.contains("\nExecStart=/usr/local/bin/muster agent run\n")
-                && !usual.contains("Environment=")
+            default_unit.contains("\nExecStart=/usr/local/bin/muster agent run\n")
+                && !default_unit.contains("Environment=")
         );
-        let moved = Options {
+        let customized = Options {
             data_dir: "/data".into(),
             allow_host_paths: vec!["/srv".into(), "/mnt".into()],
             ..Options::default()
         };
-        let netd = text("muster-netd", program, &moved);
-        // While it is away the host's ports refuse; and it must never be given up.
+        let netd = render_unit("muster-netd", program, &customized);
+        // Published ports are refused while netd is down, so it restarts quickly and without limit.
         assert!(netd.contains("\nRestartSec=100ms\n") && netd.contains("\nStartLimitIntervalSec=0\n"));
-        let boot = text("muster-boot", program, &moved);
+        let boot = render_unit("muster-boot", program, &customized);
         assert!(boot.contains("\nBefore=docker.service\n"));
         assert!(boot.contains("\nEnvironment=MUSTER_AGENT_DATA_DIR=/data\n"));
         assert!(boot.contains("\nEnvironment=MUSTER_AGENT_ALLOW_HOST_PATHS=/srv,/mnt\n"));

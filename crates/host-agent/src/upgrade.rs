@@ -21,7 +21,7 @@ pub(crate) use trial::{Startup, restart, settle};
 struct Record {
     request: Upgrade,
     status: UpgradeStatus,
-    /// The trial has begun. It never begins twice.
+    /// Whether the trial has started. It never runs twice.
     tried: bool,
     /// The ID and start time of the process on trial.
     child: Option<(i32, String)>,
@@ -88,7 +88,8 @@ impl Upgrader {
         if let Err(error) = result {
             tracing::error!("upgrade refused: {error}");
             stage::discard(&self.options);
-            (record.status.phase, record.status.error) = (UpgradePhase::Failed, Some(error));
+            record.status.phase = UpgradePhase::Failed;
+            record.status.error = Some(error);
         }
         if record.status.phase == UpgradePhase::Restarting {
             self.staged.notify_one();

@@ -1,6 +1,6 @@
-//! The task that owns the host: observe, plan, apply, report, again and again (STATE-9). It alone decides when; what is
-//! to be done is decided by `reconcile`, and done by `host-drivers`. While steps are under way it stays awake: a newer state
-//! begins at once, and pings are answered (R18).
+//! The reconcile task: observe, plan, apply and report, in a loop (STATE-9). It decides only when; `reconcile` plans
+//! and `host-drivers` executes. It stays responsive while steps run: a newer state starts immediately, and pings are
+//! answered (R18).
 
 mod engine;
 mod pass;
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use host_drivers::docker::Look;
+use host_drivers::docker::ObserveRequest;
 use host_drivers::docker::events::Hint;
 use host_drivers::health::{Prober, Target};
 use host_proto::desired::DesiredState;
@@ -17,28 +17,28 @@ use host_proto::id::ReplicaId;
 use host_proto::message::{HostLogLevel, HostLogSource, Intervals, Ping, Pong, ToServer};
 use host_proto::report::{ItemResult, ReplicaReport};
 use host_proto::{Moment, limits};
-use reconcile::report::CrashWatch;
-use reconcile::{Actual, Item, Memory, Phase, Plan, Run, Trouble, TroubleKind};
+use reconcile::report::CrashLoopDetector;
+use reconcile::{Actual, Item, Phase, Plan, RetryState, Run, StepError, StepErrorKind};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{self, AbortHandle, JoinError, JoinSet};
 
 use crate::clock::Clock;
-use crate::handles::{Kept, LinkHandle, Snapshot, ToLink, ToWorker, Told};
-use crate::hostlog::{About, HostLog};
+use crate::handles::{CacheWriteDone, LinkHandle, ReceivedState, Snapshot, ToLink, ToWorker};
+use crate::hostlog::{HostLog, LogSubject};
 use crate::images::Collector;
 use crate::net::Net;
 use crate::report::Reporter;
 use crate::status::StatusFile;
 pub(crate) use engine::Engines;
 
-/// Networks and volumes are listed on every so many passes without a reason.
-const LISTS_EVERY: u64 = 10;
-/// How often it is looked whether images have to make room.
-const SWEEP_EVERY: Duration = Duration::from_secs(10 * 60);
-/// A worker that is later than this says so.
-const LATE: Duration = Duration::from_secs(1);
+/// Networks and volumes are listed at least once per this many passes.
+const PASSES_PER_LISTING: u64 = 10;
+/// Interval between image garbage collections.
+const GC_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// Reconcile lag below this is reported as zero.
+const LAG_THRESHOLD: Duration = Duration::from_secs(1);
 
-/// What the worker needs.
+/// Dependencies of the worker.
 pub(crate) struct Parts {
     pub(crate) engines: Engines,
     pub(crate) net: Net,
@@ -47,153 +47,152 @@ pub(crate) struct Parts {
     pub(crate) status: StatusFile,
     pub(crate) collector: Collector,
     pub(crate) link: LinkHandle,
-    pub(crate) seen: watch::Sender<Snapshot>,
-    /// What the cache held.
-    pub(crate) cached: Option<Told>,
+    pub(crate) snapshot: watch::Sender<Snapshot>,
+    /// The state from the cache.
+    pub(crate) cached: Option<ReceivedState>,
     pub(crate) seed: u64,
 }
 
-/// What the host should run, and what may be done for it.
-struct Wanted {
-    told: Told,
-    /// What it works towards: what it was told, and what runs beside that while it adopts.
+/// The state to reconcile towards, and whether it is fresh.
+struct TargetState {
+    received: ReceivedState,
+    /// The received state merged with the unclaimed resources.
     state: Arc<DesiredState>,
-    /// Whom of that the server does not name.
+    /// The replicas in `state` that the server does not list.
     unclaimed: BTreeSet<ReplicaId>,
     fresh: bool,
 }
 
-impl Wanted {
-    fn new(told: Told, fresh: bool) -> Self {
-        let state = told.whole();
-        let unclaimed = told.unclaimed.iter().flat_map(|it| &it.replicas);
+impl TargetState {
+    fn new(received: ReceivedState, fresh: bool) -> Self {
+        let state = received.merged();
+        let unclaimed = received.unclaimed.iter().flat_map(|it| &it.replicas);
         let unclaimed = unclaimed.map(|spec| spec.replica_id.clone()).collect();
-        Self { told, state, unclaimed, fresh }
+        Self { received, state, unclaimed, fresh }
     }
 }
 
-/// The owner.
 pub(crate) struct Worker {
     parts: Parts,
-    wanted: Option<Wanted>,
-    /// There while the wanted state is not on the disk.
-    kept: Option<Kept>,
-    memory: Memory,
-    crashes: CrashWatch,
+    target: Option<TargetState>,
+    /// Set while the target state is being written to the cache.
+    cache_write: Option<CacheWriteDone>,
+    retries: RetryState,
+    crashes: CrashLoopDetector,
     reporter: Reporter,
     online: bool,
-    run: Option<Running>,
-    steps: JoinSet<Done>,
-    /// What the steps are about.
-    under_way: HashMap<task::Id, (Item, AbortHandle)>,
-    /// Replicas whose steps ended since the last look began.
+    run: Option<ActivePass>,
+    steps: JoinSet<StepResult>,
+    /// The item of each running step.
+    in_flight: HashMap<task::Id, (Item, AbortHandle)>,
+    /// Replicas whose steps ended since the last observation started.
     ended: BTreeSet<ReplicaId>,
-    look: Look,
-    /// Ports that cannot be carried, in words that stand in the log.
+    next_observation: ObserveRequest,
+    /// The port errors that are already logged.
     bad_ports: BTreeSet<String>,
-    /// Replicas whose health checks fail, as stands in the log.
-    ill: BTreeSet<ReplicaId>,
-    /// A pass is to begin.
+    /// Replicas whose failing health checks are already logged.
+    unhealthy: BTreeSet<ReplicaId>,
+    /// Whether a pass should start.
     due: bool,
-    /// A state came that the next pass may begin with what was seen last.
-    hurry: bool,
-    /// Nothing is known to have happened since the last look.
-    rested: bool,
+    /// A new state arrived, so the next pass may reuse the last observation.
+    new_state: bool,
+    /// Whether no change is known since the last observation.
+    observation_current: bool,
     next_pass: Moment,
-    every: Duration,
+    interval: Duration,
     passes: u64,
-    /// Passes in a row that changed something.
-    restless: u32,
+    /// Consecutive passes that changed something.
+    changing_passes: u32,
     engine_down: bool,
     prober: Prober,
-    /// Whom the prober was told to ask.
-    asked: BTreeMap<ReplicaId, Target>,
-    /// When the state that is being applied came.
-    since: Moment,
+    /// The health check targets given to the prober.
+    probe_targets: BTreeMap<ReplicaId, Target>,
+    /// When the current state arrived.
+    state_received_at: Moment,
     next_sweep: Moment,
 }
 
-/// A plan that is being carried out, and what it was made from.
-struct Running {
+/// A plan in execution, and its inputs.
+struct ActivePass {
     run: Run,
     plan: Plan,
     actual: Arc<Actual>,
     phase: usize,
-    began: Moment,
-    /// What became of the firewall, until that is looked at.
+    started_at: Moment,
+    /// The firewall result, until it is processed.
     firewall: Result<Vec<ItemResult>, String>,
     firewall_error: Option<String>,
     net_items: Vec<ItemResult>,
     changed: bool,
-    /// It was made from what was seen before: another look follows, whatever comes of it.
-    recent: bool,
+    /// Whether the plan used an earlier observation, in which case another pass always follows.
+    reused_observation: bool,
 }
 
-/// A step that ended.
-struct Done {
+/// The result of a step.
+struct StepResult {
     item: Item,
     title: String,
-    words: String,
-    result: Result<(), Trouble>,
+    description: String,
+    result: Result<(), StepError>,
 }
 
-impl Done {
-    /// A step that came to no end of its own.
-    fn without_words(item: Item, why: &str, kind: TroubleKind) -> Self {
-        let trouble = Trouble { text: why.to_owned(), kind };
-        Self { title: item.id().to_owned(), item, words: String::new(), result: Err(trouble) }
+impl StepResult {
+    /// Creates the result of a step that was cancelled or panicked.
+    fn aborted(item: Item, reason: &str, kind: StepErrorKind) -> Self {
+        let step_error = StepError { text: reason.to_owned(), kind };
+        Self { title: item.id().to_owned(), item, description: String::new(), result: Err(step_error) }
     }
 
-    /// What was tried and what came of it. The trouble mostly names the action itself, which is not said twice.
-    fn failure(&self, trouble: &str) -> String {
+    /// Formats a failure, prefixed with the step's actions unless the error already names one.
+    fn failure(&self, step_error: &str) -> String {
         let verb = |text: &str| text.split([':', ' ']).next().map(str::to_owned);
-        match self.words.split(", ").any(|action| verb(action) == verb(trouble)) {
-            true => trouble.to_owned(),
-            false => format!("{}: {trouble}", self.words),
+        match self.description.split(", ").any(|action| verb(action) == verb(step_error)) {
+            true => step_error.to_owned(),
+            false => format!("{}: {step_error}", self.description),
         }
     }
 }
 
 impl Worker {
     pub(crate) fn new(parts: Parts) -> Self {
-        let wanted = parts.cached.clone().map(|told| Wanted::new(told, false));
-        parts.seen.send_modify(|snapshot| snapshot.from_cache = wanted.is_some());
+        let target = parts.cached.clone().map(|received| TargetState::new(received, false));
+        parts.snapshot.send_modify(|snapshot| snapshot.from_cache = target.is_some());
         let seed = parts.seed;
         Self {
             parts,
-            wanted,
-            kept: None,
-            memory: Memory::new(seed),
-            crashes: CrashWatch::default(),
+            target,
+            cache_write: None,
+            retries: RetryState::new(seed),
+            crashes: CrashLoopDetector::default(),
             reporter: Reporter::default(),
             online: false,
             run: None,
             steps: JoinSet::new(),
-            under_way: HashMap::new(),
+            in_flight: HashMap::new(),
             ended: BTreeSet::new(),
-            look: Look { lists: true, ..Look::default() },
+            next_observation: ObserveRequest { refresh_lists: true, ..ObserveRequest::default() },
             bad_ports: BTreeSet::new(),
-            ill: BTreeSet::new(),
+            unhealthy: BTreeSet::new(),
             due: true,
-            hurry: false,
-            rested: false,
+            new_state: false,
+            observation_current: false,
             next_pass: Moment::default(),
-            every: limits::RECONCILE_EVERY,
+            interval: limits::RECONCILE_INTERVAL,
             passes: 0,
-            restless: 0,
+            changing_passes: 0,
             engine_down: false,
             prober: Prober::spawn(),
-            asked: BTreeMap::new(),
-            since: Moment::default(),
+            probe_targets: BTreeMap::new(),
+            state_received_at: Moment::default(),
             next_sweep: Moment::default(),
         }
     }
 
-    /// Runs until nobody speaks to it any more.
+    /// Runs until the inbox closes.
     pub(crate) async fn run(mut self, mut inbox: mpsc::Receiver<ToWorker>) {
-        let (hints, mut hinted) = mpsc::channel(64);
+        let (hints, mut hint_rx) = mpsc::channel(64);
         self.parts.net.watch(hints.clone());
-        self.parts.engines.hint_to(hints);
+        self.parts.engines.set_hint_sender(hints);
         let mut health = self.prober.states();
         loop {
             if self.due {
@@ -203,13 +202,13 @@ impl Worker {
             let wake = self.parts.clock.instant(self.wake_at());
             tokio::select! {
                 message = inbox.recv() => match message {
-                    Some(message) => self.told(message),
+                    Some(message) => self.handle_command(message),
                     None => return,
                 },
-                Some(hint) = hinted.recv() => self.hinted(hint),
-                Some(done) = self.steps.join_next_with_id() => self.ended(done).await,
-                () = until_kept(&mut self.kept) => {
-                    self.kept = None;
+                Some(hint) = hint_rx.recv() => self.handle_hint(hint),
+                Some(done) = self.steps.join_next_with_id() => self.handle_step_end(done).await,
+                () = wait_for_cache_write(&mut self.cache_write) => {
+                    self.cache_write = None;
                     self.advance().await;
                 }
                 Ok(()) = health.changed() => self.due = true,
@@ -218,151 +217,154 @@ impl Worker {
         }
     }
 
-    /// The next pass without another reason, or when something that failed is to be tried again.
+    /// Returns the time of the next periodic pass or retry.
     fn wake_at(&self) -> Moment {
-        // A retry that is due already waits for the pass that is under way.
-        let retry = self.memory.next_retry().filter(|_| self.run.is_none());
+        // A due retry waits for the current pass.
+        let retry = self.retries.next_retry().filter(|_| self.run.is_none());
         retry.map_or(self.next_pass, |retry| retry.min(self.next_pass))
     }
 
-    fn told(&mut self, message: ToWorker) {
+    fn handle_command(&mut self, message: ToWorker) {
         match message {
-            ToWorker::Apply { told, kept } => self.wants(Wanted::new(told, true), kept),
-            ToWorker::Online(intervals, reported) => self.went_online(intervals, &reported),
+            ToWorker::Apply { received, cache_write } => {
+                self.set_target(TargetState::new(received, true), cache_write)
+            }
+            ToWorker::Online(intervals, reported) => self.handle_online(intervals, &reported),
             ToWorker::Offline => {
                 self.online = false;
-                if let Some(wanted) = &mut self.wanted {
-                    wanted.fresh = false;
+                if let Some(target) = &mut self.target {
+                    target.fresh = false;
                 }
             }
-            ToWorker::Probe(ping) => self.answer(ping),
+            ToWorker::Probe(ping) => self.answer_ping(ping),
         }
     }
 
-    fn wants(&mut self, wanted: Wanted, kept: Kept) {
-        let state = &wanted.state;
+    fn set_target(&mut self, target: TargetState, cache_write: CacheWriteDone) {
+        let state = &target.state;
         tracing::debug!("applying state {} with {} replicas", state.generation, state.replicas.len());
-        // Other networks or volumes are compared with what is there; else events say when that changes.
-        let same = |before: &Wanted| {
+        // List networks and volumes if the desired ones changed. Otherwise engine events report changes.
+        let same = |before: &TargetState| {
             before.fresh && before.state.networks == state.networks && before.state.volumes == state.volumes
         };
-        self.look.lists |= !self.wanted.as_ref().is_some_and(same);
-        self.wanted = Some(wanted);
-        self.kept = Some(kept);
-        self.since = self.parts.clock.now();
-        self.restless = 0;
+        self.next_observation.refresh_lists |= !self.target.as_ref().is_some_and(same);
+        self.target = Some(target);
+        self.cache_write = Some(cache_write);
+        self.state_received_at = self.parts.clock.now();
+        self.changing_passes = 0;
         // What failed under the last state may work under this one.
-        self.memory.retry_now();
+        self.retries.retry_now();
         self.due = true;
-        self.hurry = true;
+        self.new_state = true;
     }
 
-    fn went_online(&mut self, intervals: Intervals, reported: &[ReplicaReport]) {
+    fn handle_online(&mut self, intervals: Intervals, reported: &[ReplicaReport]) {
         self.online = true;
-        self.every = Duration::from_millis(intervals.reconcile_ms.clamp(1_000, 600_000));
+        self.interval = Duration::from_millis(intervals.reconcile_ms.clamp(1_000, 600_000));
         self.reporter.reset(Some(reported));
         self.due = true;
     }
 
-    /// Late means: a pass that should have begun has not.
-    fn answer(&self, ping: Ping) {
+    /// Answers a ping with the lag: how overdue the next pass is.
+    fn answer_ping(&self, ping: Ping) {
         let lag = self.parts.clock.now().since(self.next_pass);
-        let lag = if self.run.is_some() || lag < LATE { Duration::ZERO } else { lag };
+        let lag = if self.run.is_some() || lag < LAG_THRESHOLD { Duration::ZERO } else { lag };
         let lag = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
         let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: Some(lag) };
-        self.parts.link.tell(ToLink::Alive(pong));
+        self.parts.link.send_command(ToLink::Alive(pong));
     }
 
-    fn hinted(&mut self, hint: Hint) {
-        self.rested = false;
-        self.look.lists |= hint.lists;
-        self.look.suspects.extend(hint.suspects);
+    fn handle_hint(&mut self, hint: Hint) {
+        self.observation_current = false;
+        self.next_observation.refresh_lists |= hint.lists;
+        self.next_observation.changed.extend(hint.changed);
         if hint.reopened {
             self.parts.engines.reopened();
         }
         self.due = true;
     }
 
-    async fn ended(&mut self, done: Result<(task::Id, Done), JoinError>) {
-        self.rested = false;
+    async fn handle_step_end(&mut self, done: Result<(task::Id, StepResult), JoinError>) {
+        self.observation_current = false;
         let id = done.as_ref().map_or_else(JoinError::id, |(id, _)| *id);
-        let Some((item, _)) = self.under_way.remove(&id) else { return };
+        let Some((item, _)) = self.in_flight.remove(&id) else { return };
         let done = match done {
             Ok((_, done)) => {
-                self.tell_step(&done);
+                self.log_step(&done);
                 done
             }
             Err(error) if error.is_cancelled() => {
                 tracing::info!("{} is no longer needed; not waiting for it", item.id());
-                Done::without_words(item, "no longer needed", TroubleKind::Unavailable)
+                StepResult::aborted(item, "no longer needed", StepErrorKind::Unavailable)
             }
             Err(error) => {
-                // A panic in a driver: what it worked on is looked at and tried again, after a pause as for any failure.
-                self.complain(&format!("{}: a step failed unexpectedly: {error}", item.id()));
-                let why = "failed unexpectedly; see the agent log";
-                Done::without_words(item, why, TroubleKind::Retry)
+                // A driver panicked. Observe the item again and retry it with the usual backoff.
+                self.log_error(&format!("{}: a step failed unexpectedly: {error}", item.id()));
+                let reason = "failed unexpectedly; see the agent log";
+                StepResult::aborted(item, reason, StepErrorKind::Retry)
             }
         };
         let succeeded = done.result.is_ok();
         let is_network = matches!(done.item, Item::Network(_) | Item::Volume(_));
-        // What failed may have missed a network or volume that was taken away a moment ago.
-        self.look.lists |= is_network || !succeeded;
+        // The failure may be due to a network or volume that was just removed.
+        self.next_observation.refresh_lists |= is_network || !succeeded;
         if let Item::Replica(id) = &done.item {
             self.ended.insert(id.clone());
         }
-        self.memory.end(self.parts.clock.now(), &done.item, done.result);
+        self.retries.end(self.parts.clock.now(), &done.item, done.result);
         match &mut self.run {
             Some(running) => {
                 running.run.end(&done.item, succeeded);
                 self.advance().await;
             }
-            // Its plan was given up for a newer one.
+            // Its plan was superseded.
             None => self.due = true,
         }
     }
 
-    fn tell_step(&self, done: &Done) {
-        let about = match &done.item {
-            Item::Replica(id) => About { replica: Some(id.clone()), release: None },
-            _ => About::default(),
+    fn log_step(&self, done: &StepResult) {
+        let subject = match &done.item {
+            Item::Replica(id) => LogSubject { replica: Some(id.clone()), release: None },
+            _ => LogSubject::default(),
         };
         match &done.result {
             Ok(()) => {
-                tracing::info!("{}: {}", done.title, done.words);
+                tracing::info!("{}: {}", done.title, done.description);
                 if matches!(done.item, Item::Replica(_)) {
-                    let text = format!("{}: {}", done.title, done.words);
-                    self.parts.log.push(HostLogLevel::Deploy, HostLogSource::Replica, about, &text);
+                    let text = format!("{}: {}", done.title, done.description);
+                    self.parts.log.push(HostLogLevel::Deploy, HostLogSource::Replica, subject, &text);
                 }
             }
-            Err(trouble) => {
-                let text = self.parts.log.masked(&format!("{}: {}", done.title, done.failure(&trouble.text)));
+            Err(step_error) => {
+                let text =
+                    self.parts.log.masked(&format!("{}: {}", done.title, done.failure(&step_error.text)));
                 tracing::warn!("{text}");
-                self.parts.log.push(HostLogLevel::Error, HostLogSource::Docker, about, &text);
+                self.parts.log.push(HostLogLevel::Error, HostLogSource::Docker, subject, &text);
             }
         }
     }
 
-    fn complain(&self, text: &str) {
+    fn log_error(&self, text: &str) {
         tracing::error!("{text}");
-        self.parts.log.push(HostLogLevel::Error, HostLogSource::Agent, About::default(), text);
+        self.parts.log.push(HostLogLevel::Error, HostLogSource::Agent, LogSubject::default(), text);
     }
 
-    fn say(&self, body: ToServer) {
+    fn send_if_online(&self, body: ToServer) {
         if self.online {
             self.parts.link.send(body);
         }
     }
 
-    fn phase(running: &Running) -> Option<Phase> {
+    fn phase(running: &ActivePass) -> Option<Phase> {
         Phase::ALL.get(running.phase).copied()
     }
 }
 
-/// Waits for a state to be on the disk; for ever when it is.
-async fn until_kept(kept: &mut Option<Kept>) {
-    match kept {
-        Some(kept) => {
-            let _ = kept.await;
+/// Waits for the pending cache write. Never completes if there is none.
+async fn wait_for_cache_write(cache_write: &mut Option<CacheWriteDone>) {
+    match cache_write {
+        Some(cache_write) => {
+            let _ = cache_write.await;
         }
         None => std::future::pending().await,
     }
@@ -373,16 +375,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_names_what_was_tried_once() {
-        let done = |words: &str| Done {
+    fn failure_names_the_action_only_once() {
+        let done = |description: &str| StepResult {
             item: Item::Image("web:1".to_owned()),
             title: "image web:1".to_owned(),
-            words: words.to_owned(),
+            description: description.to_owned(),
             result: Ok(()),
         };
         assert_eq!(done("pull").failure("pull: manifest unknown"), "pull: manifest unknown");
-        let begun = done("create container shop-web-1, start");
-        assert_eq!(begun.failure("start: driver failed"), "start: driver failed");
+        let create_and_start = done("create container shop-web-1, start");
+        assert_eq!(create_and_start.failure("start: driver failed"), "start: driver failed");
         assert_eq!(done("write").failure("no space left"), "write: no space left");
     }
 }

@@ -1,5 +1,5 @@
-//! Puts the stable addresses of services on our bridges, so that the host answers ARP for them. They are secondary
-//! addresses: Docker and source address selection keep using the gateway, and they go with the bridge.
+//! Assigns service addresses to the managed bridges, so that the host answers ARP for them. They are secondary
+//! addresses: Docker and source address selection keep using the gateway, and they disappear with the bridge.
 
 use std::collections::BTreeSet;
 use std::io;

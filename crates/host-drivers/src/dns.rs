@@ -1,8 +1,8 @@
-//! Names for containers: a server on the gateway of each network, over UDP and TCP (R57). Who asks is told by the
-//! address that asks, and sees the names of its own project in its own networks. Names of the world go to the host's
-//! own resolver (R58).
+//! DNS for containers: a UDP and TCP server on each network's gateway (R57). A client is identified by its source
+//! address, and sees the names of its own project in its own networks. Other names are forwarded to the host's
+//! resolvers (R58).
 //!
-//! `zone` and `answer` decide and are pure; `server` holds the sockets; `upstream` and `relay` ask others.
+//! `zone` and `answer` are pure; `server` owns the sockets; `upstream` and `relay` forward queries.
 
 mod answer;
 mod limit;

@@ -1,5 +1,5 @@
-//! The container engine: connect, observe, do what a plan says, and read what containers print. Decides nothing; every
-//! call has a time limit, and every error keeps the engine's own words.
+//! The container engine driver: connects, observes, executes actions and reads container logs. It makes no decisions.
+//! Every call has a timeout, and every error keeps the engine's message.
 
 mod apply;
 mod completion;
@@ -35,20 +35,20 @@ use host_proto::id::HostId;
 use reconcile::{Container, ContainerState};
 
 pub use connect::{ApiVersion, EngineInfo};
-pub use observe::{Look, Observer};
+pub use observe::{ObserveRequest, Observer};
 pub use pull::BuiltInRegistry;
 pub use storage::{CacheRecord, StoredImage};
 
-/// What an engine is used with.
+/// Options for connecting to an engine.
 #[derive(Debug, Clone)]
 pub struct EngineOptions {
     /// Its unix socket.
     pub socket: PathBuf,
-    /// Whose objects are ours.
+    /// The host whose label marks managed objects.
     pub host: HostId,
-    /// Where files for containers lie.
-    pub files: FilePlaces,
-    /// Paths of the host that a service may mount, with all below them; none when empty.
+    /// Directories of the files mounted into containers.
+    pub files: FileDirs,
+    /// Host paths that services may mount, including their subdirectories.
     pub allow_host_paths: Vec<PathBuf>,
     /// The file whose existence permits host access; never permitted when absent.
     pub host_access_file: Option<PathBuf>,
@@ -62,9 +62,9 @@ impl EngineOptions {
     }
 }
 
-/// Where files for containers lie.
+/// Directories of the files mounted into containers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FilePlaces {
+pub struct FileDirs {
     /// Files, on disk.
     pub files: PathBuf,
     /// Secrets, in memory.
@@ -82,7 +82,7 @@ pub struct Engine {
     options: EngineOptions,
     registry: Option<std::sync::Arc<dyn BuiltInRegistry>>,
     images: Mutex<BTreeMap<String, LocalImage>>,
-    /// Containers that were started, by identifier or name, and that no look has shown running or ended since.
+    /// Ids or names of containers that were started but not yet observed as running or exited.
     started: Mutex<BTreeSet<String>>,
     /// Containers that are stopped for a backup.
     held: Mutex<BTreeSet<String>>,
@@ -92,45 +92,47 @@ pub struct Engine {
     resumed: Mutex<BTreeSet<String>>,
     /// The repositories that were pulled from, each with the digest that a tag led to.
     pulled: Mutex<BTreeSet<(String, String)>>,
-    /// What the engine warned of when it created a container, by id.
+    /// The engine's warnings from creating each container, by id.
     warnings: Mutex<HashMap<String, String>>,
 }
 
 impl Engine {
-    /// The version of the API that is spoken.
+    /// Returns the negotiated API version.
     pub const fn api(&self) -> ApiVersion {
         self.api
     }
 
-    /// Whose objects are ours.
+    /// Returns the host whose label marks managed objects.
     pub const fn host(&self) -> &HostId {
         &self.options.host
     }
 
-    /// The images that the last look found, by the name that a state gives them, with what this engine knows each by.
-    fn remember_images(&self, found: BTreeMap<String, LocalImage>) {
+    /// Caches the images of the last observation, keyed by their name in the desired state.
+    fn cache_images(&self, found: BTreeMap<String, LocalImage>) {
         *self.images.lock().unwrap_or_else(PoisonError::into_inner) = found;
     }
 
-    fn remember_start(&self, container: &str) {
+    fn record_start(&self, container: &str) {
         self.starts().insert(container.to_owned());
     }
 
     fn forget_start(&self, container: &Container) {
-        self.starts().retain(|key| !is(container, key));
+        self.starts().retain(|key| !matches_key(container, key));
     }
 
-    /// Those of a list that were started and that it does not show running: an engine that cannot write, as with a full
-    /// disk, starts a container and goes on listing it as it was. What the list has running, or not at all, is forgotten.
-    fn owed_starts(&self, containers: &[Container]) -> BTreeSet<String> {
-        let mut owed = BTreeSet::new();
-        let rests = |it: &&Container| matches!(it.state, ContainerState::Created | ContainerState::Exited);
+    /// Returns the containers that were started but are not listed as running. An engine that cannot write, as on a
+    /// full disk, starts a container and keeps listing its old state. Entries listed as running, or not listed, are
+    /// dropped.
+    fn unconfirmed_starts(&self, containers: &[Container]) -> BTreeSet<String> {
+        let mut unconfirmed = BTreeSet::new();
+        let is_stopped =
+            |it: &&Container| matches!(it.state, ContainerState::Created | ContainerState::Exited);
         self.starts().retain(|key| {
-            let listed = containers.iter().filter(rests).find(|container| is(container, key));
-            owed.extend(listed.map(|container| container.id.clone()));
+            let listed = containers.iter().filter(is_stopped).find(|container| matches_key(container, key));
+            unconfirmed.extend(listed.map(|container| container.id.clone()));
             listed.is_some()
         });
-        owed
+        unconfirmed
     }
 
     fn starts(&self) -> MutexGuard<'_, BTreeSet<String>> {
@@ -141,12 +143,12 @@ impl Engine {
         self.warnings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn remembered_image(&self, name: &str) -> Option<LocalImage> {
+    fn cached_image(&self, name: &str) -> Option<LocalImage> {
         self.images.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 }
 
-/// Whether an engine knows a container by this.
-fn is(container: &Container, key: &str) -> bool {
+/// Whether `key` is the container's id or name.
+fn matches_key(container: &Container, key: &str) -> bool {
     container.id == key || container.name == key
 }

@@ -1,5 +1,5 @@
-//! What a machine is: for people and for placement. Everything is what the kernel says; what cannot be read is left
-//! empty, since no decision hangs on it.
+//! Machine facts for display and placement, as the kernel reports them. Values that cannot be read are left empty,
+//! since no decision depends on them.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -13,21 +13,22 @@ use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use nix::sys::statvfs::statvfs;
 use nix::sys::utsname::{UtsName, uname};
-use reconcile::images::Fullness;
+use reconcile::images::ImageDiskUsage;
 
-/// Interfaces of engines and of ours: their addresses are nobody's way to this host.
-const INNER: [&str; 6] = ["docker", "br-", "veth", "mst", "virbr", "cni"];
+/// Name prefixes of container and Muster interfaces, whose addresses cannot be used to reach this host.
+const VIRTUAL_INTERFACES: [&str; 6] = ["docker", "br-", "veth", "mst", "virbr", "cni"];
 
-/// Reads the facts. `docker` is what the engine says, when it answers; `data` is our own data directory.
+/// Reads the facts. `docker` is absent if the engine does not respond; `data` is the agent's data directory.
 pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
     let addresses = addresses();
     let (public, private) = addresses.into_iter().partition(is_public);
-    let disk = disks(&places(docker.as_ref(), data));
+    let disk = disks(&monitored_paths(docker.as_ref(), data));
     let system = uname().ok();
-    let said = |word: Option<&OsStr>| word.map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
+    let to_text =
+        |value: Option<&OsStr>| value.map(|it| it.to_string_lossy().into_owned()).unwrap_or_default();
     Facts {
-        hostname: said(system.as_ref().map(UtsName::nodename)),
-        kernel: said(system.as_ref().map(UtsName::release)),
+        hostname: to_text(system.as_ref().map(UtsName::nodename)),
+        kernel: to_text(system.as_ref().map(UtsName::release)),
         arch: std::env::consts::ARCH.to_owned(),
         os_release: os_release(&fs::read_to_string("/etc/os-release").unwrap_or_default()),
         cpu_count: std::thread::available_parallelism()
@@ -46,7 +47,7 @@ pub fn read(docker: Option<DockerFacts>, data: &Path) -> Facts {
 }
 
 /// The directories whose file systems matter, with symbolic links resolved.
-pub fn places(docker: Option<&DockerFacts>, data: &Path) -> Vec<PathBuf> {
+pub fn monitored_paths(docker: Option<&DockerFacts>, data: &Path) -> Vec<PathBuf> {
     let engine =
         docker.into_iter().flat_map(|it| [it.root_dir.as_str(), it.image_dir()]).filter(|it| !it.is_empty());
     let all = [Path::new("/"), data].into_iter().chain(engine.map(Path::new));
@@ -55,18 +56,21 @@ pub fn places(docker: Option<&DockerFacts>, data: &Path) -> Vec<PathBuf> {
 
 /// Any interface with an address may lead to a peer, so the smallest MTU counts.
 fn wireguard() -> WireGuardFacts {
-    let outer = addresses();
-    let interfaces =
-        getifaddrs().into_iter().flatten().filter(|it| ip_of(it).is_some_and(|ip| outer.contains(&ip)));
-    let mtus = interfaces
-        .filter_map(|it| line(&format!("/sys/class/net/{}/mtu", it.interface_name)).parse::<u16>().ok());
+    let host_addresses = addresses();
+    let interfaces = getifaddrs()
+        .into_iter()
+        .flatten()
+        .filter(|it| ip_of(it).is_some_and(|ip| host_addresses.contains(&ip)));
+    let mtus = interfaces.filter_map(|it| {
+        read_trimmed(&format!("/sys/class/net/{}/mtu", it.interface_name)).parse::<u16>().ok()
+    });
     WireGuardFacts {
         mode: if Path::new("/sys/module/wireguard").exists() { "kernel" } else { "userspace" }.to_owned(),
         mtu: mtus.min().map(|mtu| mtu.saturating_sub(OVERHEAD).clamp(MIN_MTU, MAX_MTU)),
     }
 }
 
-fn line(path: &str) -> String {
+fn read_trimmed(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default().trim().to_owned()
 }
 
@@ -75,13 +79,13 @@ fn os_release(text: &str) -> String {
     value.unwrap_or("Linux").trim_matches('"').to_owned()
 }
 
-/// The file systems that these places lie on, each once.
-fn disks(places: &[PathBuf]) -> Vec<Disk> {
+/// Returns the distinct file systems of these paths.
+fn disks(paths: &[PathBuf]) -> Vec<Disk> {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let mut seen = BTreeSet::new();
     let mut disks = Vec::new();
-    for place in places {
-        let Some((mount, fs)) = mount_of(&mounts, &place.to_string_lossy()) else { continue };
+    for path in paths {
+        let Some((mount, fs)) = mount_of(&mounts, &path.to_string_lossy()) else { continue };
         if let (true, Ok(found)) = (seen.insert(mount.clone()), statvfs(mount.as_str())) {
             let unit = found.fragment_size();
             disks.push(Disk {
@@ -100,26 +104,27 @@ pub fn free_bytes(path: &Path) -> Option<u64> {
     statvfs(path).ok().map(|found| found.blocks_available() * found.fragment_size())
 }
 
-/// How full the file system of a path is, in percent of what its users may take; `None` when there is no such path.
-pub fn fullness(path: &Path) -> Option<Fullness> {
+/// Returns the usage of a path's file system, as a percentage of the space available to users, or `None` if the path
+/// does not exist.
+pub fn disk_usage(path: &Path) -> Option<ImageDiskUsage> {
     let found = statvfs(path).ok()?;
     let pct = |total: u64, available: u64| {
-        let taken = total.saturating_sub(available).saturating_mul(100).checked_div(total).unwrap_or(0);
-        u8::try_from(taken).unwrap_or(100)
+        let used = total.saturating_sub(available).saturating_mul(100).checked_div(total).unwrap_or(0);
+        u8::try_from(used).unwrap_or(100)
     };
-    Some(Fullness {
+    Some(ImageDiskUsage {
         bytes_pct: pct(found.blocks(), found.blocks_available()),
         inodes_pct: pct(found.files(), found.files_available()),
     })
 }
 
-/// Where the file system of a path is mounted, and which kind it is: the longest mount that the path lies below; of
-/// those that are mounted at one place the last, which hides the others.
+/// Returns the mount point and file system type of a path: the longest matching mount, and of equal ones the last,
+/// which hides the others.
 pub(crate) fn mount_of(mounts: &str, path: &str) -> Option<(String, String)> {
     let mut best: Option<(String, String)> = None;
     for line in mounts.lines() {
-        let mut words = line.split(' ').skip(1);
-        let (Some(mount), Some(kind)) = (words.next(), words.next()) else { continue };
+        let mut fields = line.split(' ').skip(1);
+        let (Some(mount), Some(kind)) = (fields.next(), fields.next()) else { continue };
         // The kernel writes a space as \040.
         let mount = mount.replace("\\040", " ");
         let longer = best.as_ref().is_none_or(|(known, _)| mount.len() >= known.len());
@@ -134,9 +139,13 @@ fn addresses() -> BTreeSet<IpAddr> {
     let Ok(found) = getifaddrs() else { return BTreeSet::new() };
     let up = InterfaceFlags::IFF_UP;
     found
-        .filter(|one| one.flags.contains(up) && !one.flags.contains(InterfaceFlags::IFF_LOOPBACK))
-        .filter(|one| !INNER.iter().any(|prefix| one.interface_name.starts_with(prefix)))
-        .filter_map(|one| ip_of(&one))
+        .filter(|interface| {
+            interface.flags.contains(up) && !interface.flags.contains(InterfaceFlags::IFF_LOOPBACK)
+        })
+        .filter(|interface| {
+            !VIRTUAL_INTERFACES.iter().any(|prefix| interface.interface_name.starts_with(prefix))
+        })
+        .filter_map(|interface| ip_of(&interface))
         .filter(|ip| !is_link_local(ip))
         .collect()
 }
@@ -154,7 +163,7 @@ fn is_link_local(ip: &IpAddr) -> bool {
     }
 }
 
-/// Whether the world could reach an address: not one that is kept for private, shared or local use.
+/// Whether an address is publicly routable: not private, shared or local.
 fn is_public(ip: &IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => {
@@ -165,13 +174,13 @@ fn is_public(ip: &IpAddr) -> bool {
     }
 }
 
-/// What the machine runs in, as far as it shows.
+/// Detects the virtualization type, on a best-effort basis.
 fn virtualization() -> String {
     if Path::new("/.dockerenv").exists() || Path::new("/run/.containerenv").exists() {
         return "container".to_owned();
     }
-    let vendor = line("/sys/class/dmi/id/sys_vendor").to_ascii_lowercase();
-    let product = line("/sys/class/dmi/id/product_name").to_ascii_lowercase();
+    let vendor = read_trimmed("/sys/class/dmi/id/sys_vendor").to_ascii_lowercase();
+    let product = read_trimmed("/sys/class/dmi/id/product_name").to_ascii_lowercase();
     let known = [
         ("qemu", "kvm"),
         ("kvm", "kvm"),
@@ -183,7 +192,7 @@ fn virtualization() -> String {
         ("google", "kvm"),
         ("firecracker", "kvm"),
     ];
-    let found = known.iter().find(|(word, _)| vendor.contains(word) || product.contains(word));
+    let found = known.iter().find(|(value, _)| vendor.contains(value) || product.contains(value));
     let flagged = || {
         let cpu = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         if cpu.lines().any(|line| line.starts_with("flags") && line.contains(" hypervisor")) {
@@ -200,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_lies_on_the_longest_mount_and_of_equal_ones_on_the_last() {
+    fn path_belongs_to_the_longest_and_last_mount() {
         let mounts = "/dev/a / ext4 rw 0 0\n/dev/b /var xfs rw 0 0\n/dev/c /var/li ext2 rw 0 0\n\
                       tmpfs /var/with\\040space tmpfs rw 0 0\nnone /var tmpfs rw 0 0\n";
         let of = |path| mount_of(mounts, path).unwrap();

@@ -1,5 +1,5 @@
-//! Files and secrets for containers: written whole or not at all, with the mode and owner that the state wants, and checked
-//! against their hash. Secrets lie in memory only. What is in these directories and is none of our files is left alone.
+//! Files and secrets for containers. They are written atomically with the desired mode and owner, and verified against
+//! their hash. Secrets are stored only in memory. Unmanaged files in these directories are left alone.
 
 mod memory;
 pub(crate) mod start_gate;
@@ -18,32 +18,32 @@ use base64::engine::general_purpose::STANDARD;
 use host_proto::DesiredState;
 use host_proto::desired::File;
 use host_proto::id::FileId;
-use reconcile::{FileSeen, Seen, Trouble, TroubleKind};
+use reconcile::{FileStatus, Observed, StepError, StepErrorKind};
 use sha2::{Digest as _, Sha256};
 
-use crate::docker::FilePlaces;
+use crate::docker::FileDirs;
 
-/// What temporary names begin with: no identifier does.
-const UNFINISHED: &str = ".muster-";
+/// Prefix of temporary files. No file id starts with it.
+const TEMP_PREFIX: &str = ".muster-";
 
-impl FilePlaces {
-    /// Where a file lies.
-    pub fn of(&self, file: &File) -> PathBuf {
+impl FileDirs {
+    /// Returns the path of a file.
+    pub fn path_of(&self, file: &File) -> PathBuf {
         if file.secret { self.secrets.join(file.id.as_str()) } else { self.files.join(file.id.as_str()) }
     }
 }
 
-/// The two directories. Clones share what they know.
+/// Manages the file and secret directories. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Files {
-    places: FilePlaces,
-    /// Files whose hash was checked, by what changes when somebody writes them.
+    dirs: FileDirs,
+    /// Cached hashes, keyed by metadata that changes on every write.
     checked: Arc<Mutex<HashMap<FileId, Stamp>>>,
-    /// Held by those who write: what they have not finished is not what was interrupted.
-    unfinished: Arc<RwLock<()>>,
+    /// Writers hold this shared, so that cleanup does not remove their temporary files.
+    write_lock: Arc<RwLock<()>>,
 }
 
-/// What changes when a file is written, and which content was found then.
+/// A file's inode and ctime, and its hash at that time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Stamp {
     inode: u64,
@@ -52,64 +52,66 @@ struct Stamp {
 }
 
 impl Files {
-    /// Files at these places. Nothing is made yet.
-    pub fn new(places: FilePlaces) -> Self {
-        Self { places, checked: Arc::default(), unfinished: Arc::default() }
+    /// Does not create the directories.
+    pub fn new(dirs: FileDirs) -> Self {
+        Self { dirs, checked: Arc::default(), write_lock: Arc::default() }
     }
 
-    /// Makes the directories, and takes away what an interrupted write left there.
-    pub fn prepare(&self) -> Result<(), Trouble> {
-        self.make_places()?;
-        let _nobody_writes = self.unfinished.write().unwrap_or_else(PoisonError::into_inner);
-        for place in [&self.places.files, &self.places.secrets] {
-            sweep(place).map_err(|error| trouble("prepare", place, &error))?;
+    /// Creates the directories and removes the temporary files of interrupted writes.
+    pub fn prepare(&self) -> Result<(), StepError> {
+        self.create_dirs()?;
+        let _exclusive = self.write_lock.write().unwrap_or_else(PoisonError::into_inner);
+        for dir in [&self.dirs.files, &self.dirs.secrets] {
+            remove_temp_files(dir).map_err(|error| io_error("prepare", dir, &error))?;
         }
         Ok(())
     }
 
-    fn make_places(&self) -> Result<(), Trouble> {
-        for place in [&self.places.files, &self.places.secrets] {
-            let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(place);
-            made.map_err(|error| trouble("prepare", place, &error))?;
+    fn create_dirs(&self) -> Result<(), StepError> {
+        for dir in [&self.dirs.files, &self.dirs.secrets] {
+            let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+            created.map_err(|error| io_error("prepare", dir, &error))?;
         }
         Ok(())
     }
 
-    /// What is there, compared with a state. Reads a file again only when it was changed.
-    pub fn observe(&self, desired: &DesiredState) -> Seen<BTreeMap<FileId, FileSeen>> {
-        let mut seen = BTreeMap::new();
-        for place in [&self.places.files, &self.places.secrets] {
-            let listed = match fs::read_dir(place) {
+    /// Compares the files on disk with a state. A file is hashed again only if it changed.
+    pub fn observe(&self, desired: &DesiredState) -> Observed<BTreeMap<FileId, FileStatus>> {
+        let mut statuses = BTreeMap::new();
+        for dir in [&self.dirs.files, &self.dirs.secrets] {
+            let listed = match fs::read_dir(dir) {
                 Ok(listed) => listed,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                Err(error) => return Seen::Unknown(trouble("list", place, &error).text),
+                Err(error) => return Observed::Unknown(io_error("list", dir, &error).text),
             };
             for entry in listed.flatten() {
                 let Some(id) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
                     continue;
                 };
                 let state = match desired.file(&id) {
-                    // In the other directory, from a time when it was a secret or was none.
-                    Some(file) if self.places.of(file) != entry.path() => continue,
+                    // A copy in the other directory, from before its `secret` flag changed.
+                    Some(file) if self.dirs.path_of(file) != entry.path() => continue,
                     Some(file) => self.compare(file, &entry.path()),
-                    None => FileSeen::Right,
+                    None => FileStatus::UpToDate,
                 };
-                seen.insert(id, state);
+                statuses.insert(id, state);
             }
         }
-        Seen::Known(seen)
+        Observed::Known(statuses)
     }
 
-    fn compare(&self, file: &File, path: &Path) -> FileSeen {
-        let Ok(meta) = fs::symlink_metadata(path) else { return FileSeen::Wrong };
-        let fits = meta.is_file()
+    fn compare(&self, file: &File, path: &Path) -> FileStatus {
+        let Ok(meta) = fs::symlink_metadata(path) else { return FileStatus::Outdated };
+        let metadata_matches = meta.is_file()
             && meta.permissions().mode() & 0o7777 == file.mode & 0o7777
             && (meta.uid(), meta.gid()) == (file.uid, file.gid)
             && meta.len() == file.size_bytes;
-        if fits && self.hash(file, path, &meta).is_some_and(|hash| hash.eq_ignore_ascii_case(&file.sha256)) {
-            FileSeen::Right
+        if metadata_matches
+            && self.hash(file, path, &meta).is_some_and(|hash| hash.eq_ignore_ascii_case(&file.sha256))
+        {
+            FileStatus::UpToDate
         } else {
-            FileSeen::Wrong
+            FileStatus::Outdated
         }
     }
 
@@ -129,9 +131,8 @@ impl Files {
     /// Writes a file of a state.
     ///
     /// # Errors
-    ///
-    /// Refused when the content is not what its hash says, or when a secret would have to lie on a disk.
-    pub fn write(&self, file: &File) -> Result<(), Trouble> {
+    /// `Refused` if the content does not match its hash, or if a secret cannot be stored in memory.
+    pub fn write(&self, file: &File) -> Result<(), StepError> {
         let content = file
             .inline_b64
             .as_ref()
@@ -140,22 +141,22 @@ impl Files {
         if !hex::encode(Sha256::digest(&bytes)).eq_ignore_ascii_case(&file.sha256) {
             return Err(refused("its content does not match its hash"));
         }
-        self.make_places()?;
-        let _is_writing = self.unfinished.read().unwrap_or_else(PoisonError::into_inner);
+        self.create_dirs()?;
+        let _shared = self.write_lock.read().unwrap_or_else(PoisonError::into_inner);
         if file.secret {
-            memory::ensure(&self.places.secrets)?;
+            memory::ensure(&self.dirs.secrets)?;
         }
-        let path = self.places.of(file);
-        write_whole(file, &path, &bytes).map_err(|error| trouble("write", &path, &error))
+        let path = self.dirs.path_of(file);
+        write_atomically(file, &path, &bytes).map_err(|error| io_error("write", &path, &error))
     }
 
-    /// Removes a file, wherever it lies.
-    pub fn remove(&self, id: &FileId) -> Result<(), Trouble> {
-        for place in [&self.places.files, &self.places.secrets] {
-            let path = place.join(id.as_str());
+    /// Removes a file from either directory.
+    pub fn remove(&self, id: &FileId) -> Result<(), StepError> {
+        for dir in [&self.dirs.files, &self.dirs.secrets] {
+            let path = dir.join(id.as_str());
             match fs::remove_file(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(trouble("remove", &path, &error));
+                    return Err(io_error("remove", &path, &error));
                 }
                 _ => {}
             }
@@ -165,34 +166,34 @@ impl Files {
     }
 }
 
-/// Under another name first: a container never sees half a file, also when the power goes.
-fn write_whole(file: &File, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let folder = path.parent().unwrap_or(Path::new("/"));
-    let mut unfinished = tempfile::Builder::new().prefix(UNFINISHED).tempfile_in(folder)?;
-    unfinished.write_all(bytes)?;
-    chown(unfinished.path(), Some(file.uid), Some(file.gid))?;
-    // After the owner: a change of owner takes bits of the mode away.
-    unfinished.as_file().set_permissions(fs::Permissions::from_mode(file.mode & 0o7777))?;
-    unfinished.as_file().sync_all()?;
-    unfinished.persist(path).map_err(|error| error.error)?;
-    fs::File::open(folder)?.sync_all()
+/// Writes to a temporary file and renames it, so that a container never sees a partial file, even after a power loss.
+fn write_atomically(file: &File, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let dir = path.parent().unwrap_or(Path::new("/"));
+    let mut temp_file = tempfile::Builder::new().prefix(TEMP_PREFIX).tempfile_in(dir)?;
+    temp_file.write_all(bytes)?;
+    chown(temp_file.path(), Some(file.uid), Some(file.gid))?;
+    // After `chown`, which clears some mode bits.
+    temp_file.as_file().set_permissions(fs::Permissions::from_mode(file.mode & 0o7777))?;
+    temp_file.as_file().sync_all()?;
+    temp_file.persist(path).map_err(|error| error.error)?;
+    fs::File::open(dir)?.sync_all()
 }
 
-fn sweep(place: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(place)?.flatten() {
-        if entry.file_name().to_str().is_some_and(|name| name.starts_with(UNFINISHED)) {
+fn remove_temp_files(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)?.flatten() {
+        if entry.file_name().to_str().is_some_and(|name| name.starts_with(TEMP_PREFIX)) {
             fs::remove_file(entry.path())?;
         }
     }
     Ok(())
 }
 
-fn refused(text: &str) -> Trouble {
-    Trouble { text: text.to_owned(), kind: TroubleKind::Refused }
+fn refused(text: &str) -> StepError {
+    StepError { text: text.to_owned(), kind: StepErrorKind::Refused }
 }
 
-fn trouble(what: &str, path: &Path, error: &io::Error) -> Trouble {
-    Trouble { text: format!("{what} {}: {error}", path.display()), kind: TroubleKind::Retry }
+fn io_error(operation: &str, path: &Path, error: &io::Error) -> StepError {
+    StepError { text: format!("{operation} {}: {error}", path.display()), kind: StepErrorKind::Retry }
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
-//! The sockets of published ports. Binding reserves a port and shows when another program has it. The sockets also
-//! proxy what DNAT does not translate: loopback, IPv6, and connections from this host's replicas. A change of replicas
-//! touches neither the listening socket nor open connections.
+//! The sockets of published ports. Binding reserves a port and detects when another process has it. The sockets also
+//! proxy what DNAT does not translate: loopback, IPv6, and connections from this host's replicas. Changing the replicas
+//! affects neither the listening socket nor open connections.
 //!
-//! `balance` chooses, `tcp` and `udp` carry (packets by a `door`), `lives` ends what leads to a replica that is gone.
+//! `balance` picks an upstream, `tcp` and `udp` relay traffic (UDP through `udp_socket`), and `sessions` closes the
+//! sessions of removed replicas.
 
 mod balance;
 mod door;
@@ -27,22 +28,22 @@ use tokio::task::JoinSet;
 
 use crate::netd::{Config, protocol};
 use balance::Pool;
-use door::Door;
-use lives::Lives;
+use door::RouteSocket;
+use lives::SessionTracker;
 
-/// How long sessions go on after their replica is gone.
-const AFTERLIFE: Duration = Duration::from_secs(30);
+/// How long sessions continue after their replica is removed.
+const SESSION_GRACE: Duration = Duration::from_secs(30);
 
-/// The ports of a host.
+/// The published ports of a host.
 #[derive(Debug)]
 pub struct Ports {
-    /// As many sessions as there are pairs of descriptors.
+    /// Limits sessions by the available file descriptors.
     budget: Arc<Semaphore>,
-    lives: Lives,
+    sessions: SessionTracker,
     listeners: BTreeMap<Key, Listener>,
 }
 
-/// Where a route listens: what makes two routes the same to the kernel.
+/// The listen address of a route. Routes with equal keys conflict in the kernel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     protocol: Protocol,
@@ -52,43 +53,42 @@ struct Key {
 
 #[derive(Debug)]
 struct Listener {
-    /// Ending it closes the socket; connections go on.
+    /// Aborting it closes the socket; open connections continue.
     task: JoinSet<()>,
     address: SocketAddr,
-    served: Arc<Served>,
+    state: Arc<ListenerState>,
 }
 
-/// What a listener's tasks share.
+/// State shared by a listener's tasks.
 #[derive(Debug)]
-struct Served {
+struct ListenerState {
     pool: Mutex<Pool>,
     budget: Arc<Semaphore>,
-    lives: Lives,
+    sessions: SessionTracker,
     counters: Counters,
 }
 
-/// How a route's port stands after `set`.
+/// The status of a route's port after `set`.
 #[derive(Debug)]
 pub struct PortResult {
-    /// Which route.
     pub route: RouteId,
-    /// What a person calls it: `port 8080/tcp`.
+    /// Display name, such as `port 8080/tcp`.
     pub name: String,
-    /// Where it listens, or why it does not. It is tried again by the next `set`.
+    /// The listen address, or the bind error. The next `set` retries it.
     pub listening: io::Result<SocketAddr>,
 }
 
-/// What a port carried since it was opened.
+/// Traffic counters of a port since it was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PortCounters {
-    /// Connections that came in, or clients that sent packets.
+    /// Accepted TCP connections, or UDP clients.
     pub accepted: u64,
-    /// Of those: open now.
+    /// Currently open sessions.
     pub active: u64,
-    /// Of those: no replica could be reached.
+    /// Sessions for which no replica was reachable.
     pub failed: u64,
-    /// Packets that no session could be had for.
+    /// Packets dropped for lack of a session.
     pub dropped: u64,
     /// Bytes from clients.
     pub bytes_in: u64,
@@ -107,81 +107,82 @@ struct Counters {
 }
 
 impl Ports {
-    /// Ports for a process that may hold so many descriptors.
+    /// `descriptors` is the process's file descriptor limit.
     pub fn new(descriptors: usize) -> Self {
         // A session takes two descriptors; a third of the limit is left for listeners, DNS and the control socket.
         let sessions = (descriptors / 3).clamp(16, Semaphore::MAX_PERMITS);
         Self {
             budget: Arc::new(Semaphore::new(sessions)),
-            lives: Lives::new(AFTERLIFE),
+            sessions: SessionTracker::new(SESSION_GRACE),
             listeners: BTreeMap::new(),
         }
     }
 
-    /// Serves the routes of a configuration from now on. A port that stays keeps its socket; a route without upstreams
-    /// keeps its port too and resets who connects, so that nobody else takes the port during an update.
+    /// Applies the routes of a configuration. An unchanged port keeps its socket. A route without upstreams keeps its
+    /// port and resets connections, so that nothing else takes the port during an update.
     ///
-    /// A port of all addresses is open on each of them. While a deployment goes from one to the other both are wanted and
-    /// lead to the same, and the kernel would refuse the second socket: the wider one does for both.
+    /// A deployment that moves between a wildcard and a specific address needs both for a while. The kernel would
+    /// reject the second socket, so if their upstreams are equal the wildcard socket serves both.
     pub async fn set(&mut self, config: &Config) -> Vec<PortResult> {
-        let wanted: Vec<_> =
-            config.routes.iter().filter_map(|route| Some((Key::of(route)?, route))).collect();
+        let desired: Vec<_> =
+            config.routes.iter().filter_map(|route| Some((Key::for_route(route)?, route))).collect();
         let mut by_port: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
-        for (at, (key, _)) in wanted.iter().enumerate() {
-            by_port.entry(key.port).or_default().push(at);
+        for (index, (key, _)) in desired.iter().enumerate() {
+            by_port.entry(key.port).or_default().push(index);
         }
         let same_port = |key: &Key| by_port.get(&key.port).into_iter().flatten().copied();
         let covered: Vec<Option<usize>> =
-            wanted.iter().map(|it| same_port(&it.0).find(|by| covers(&wanted[*by], it))).collect();
-        let is_served = |key: &Key| same_port(key).any(|at| wanted[at].0 == *key && covered[at].is_none());
-        let gone: Vec<_> = self.listeners.extract_if(.., |key, _| !is_served(key)).collect();
-        for (_, mut listener) in gone {
-            // Waited for: the port may be wanted in the same breath, on another address.
+            desired.iter().map(|it| same_port(&it.0).find(|by| covers(&desired[*by], it))).collect();
+        let is_served =
+            |key: &Key| same_port(key).any(|index| desired[index].0 == *key && covered[index].is_none());
+        let removed: Vec<_> = self.listeners.extract_if(.., |key, _| !is_served(key)).collect();
+        for (_, mut listener) in removed {
+            // Wait for it to close, because the port may be rebound immediately on another address.
             listener.task.shutdown().await;
         }
-        let mut listening: Vec<io::Result<SocketAddr>> = Vec::with_capacity(wanted.len());
-        listening.resize_with(wanted.len(), || Err(io::ErrorKind::NotConnected.into()));
-        // The wider ones first.
-        let mut order: Vec<usize> = (0..wanted.len()).collect();
-        order.sort_by_key(|at| covered[*at].is_some());
-        for at in order {
-            let (key, route) = wanted[at];
-            let taken = same_port(&key).any(|other| other < at && wanted[other].0 == key);
-            let by = covered[at].filter(|by| listening[*by].is_ok());
-            listening[at] = match (taken, by) {
+        let mut listening: Vec<io::Result<SocketAddr>> = Vec::with_capacity(desired.len());
+        listening.resize_with(desired.len(), || Err(io::ErrorKind::NotConnected.into()));
+        // Bind the wildcard addresses first.
+        let mut order: Vec<usize> = (0..desired.len()).collect();
+        order.sort_by_key(|index| covered[*index].is_some());
+        for index in order {
+            let (key, route) = desired[index];
+            let is_duplicate = same_port(&key).any(|other| other < index && desired[other].0 == key);
+            let by = covered[index].filter(|by| listening[*by].is_ok());
+            listening[index] = match (is_duplicate, by) {
                 (true, _) => Err(io::Error::new(
                     io::ErrorKind::AddrInUse,
                     "already in use by another service on this host",
                 )),
-                (false, Some(_)) => key.look(),
+                (false, Some(_)) => key.check_address(),
                 (false, None) => self.serve(key, route),
             };
         }
-        self.lives.retire(|ip| config.knows(ip));
+        self.sessions.retire(|ip| config.has_address(ip));
         let result = |((key, route), listening): ((Key, &Route), _)| PortResult {
             route: route.id.clone(),
             name: key.name(),
             listening,
         };
-        wanted.into_iter().zip(listening).map(result).collect()
+        desired.into_iter().zip(listening).map(result).collect()
     }
 
-    /// What each port carried, by its name.
+    /// Returns the counters by port name.
     pub fn counters(&self) -> BTreeMap<String, PortCounters> {
-        self.listeners.iter().map(|(key, listener)| (key.name(), listener.served.counters.read())).collect()
+        self.listeners.iter().map(|(key, listener)| (key.name(), listener.state.counters.read())).collect()
     }
 
-    /// Closes all ports and waits until what goes on has ended, at most so long.
-    pub async fn drain(mut self, patience: Duration) {
+    /// Closes all ports and waits up to `timeout` for open sessions to end.
+    pub async fn drain(mut self, timeout: Duration) {
         self.listeners.clear();
-        let _ = tokio::time::timeout(patience, self.lives.none_left()).await;
+        let _ = tokio::time::timeout(timeout, self.sessions.wait_idle()).await;
     }
 
     fn serve(&mut self, key: Key, route: &Route) -> io::Result<SocketAddr> {
         let upstreams: Vec<_> =
             route.upstreams.iter().map(|upstream| SocketAddr::new(upstream.ip, upstream.port)).collect();
         if let Some(listener) = self.listeners.get(&key) {
-            listener.served.pool().replace(upstreams);
+            listener.state.pool().replace(upstreams);
             return Ok(listener.address);
         }
         let socket = key.bind()?;
@@ -189,33 +190,33 @@ impl Ports {
             .local_addr()?
             .as_socket()
             .ok_or_else(|| io::Error::other("cannot get the socket's local address"))?;
-        let served = Arc::new(Served {
+        let state = Arc::new(ListenerState {
             pool: Mutex::new(Pool::new(upstreams)),
             budget: Arc::clone(&self.budget),
-            lives: self.lives.clone(),
+            sessions: self.sessions.clone(),
             counters: Counters::default(),
         });
         let mut task = JoinSet::new();
         match key.protocol {
             Protocol::Tcp => {
                 let listener = tokio::net::TcpListener::from_std(socket.into())?;
-                task.spawn(tcp::accept(listener, Arc::clone(&served)));
+                task.spawn(tcp::accept(listener, Arc::clone(&state)));
             }
             Protocol::Udp => {
-                task.spawn(udp::receive(Door::new(socket)?, Arc::clone(&served)));
+                task.spawn(udp::receive(RouteSocket::new(socket)?, Arc::clone(&state)));
             }
         }
-        self.listeners.insert(key, Listener { task, address, served });
+        self.listeners.insert(key, Listener { task, address, state });
         Ok(address)
     }
 }
 
 impl Key {
-    fn of(route: &Route) -> Option<Self> {
+    fn for_route(route: &Route) -> Option<Self> {
         Some(Self { protocol: protocol(route.kind)?, ip: route.listen_ip, port: route.listen_port? })
     }
 
-    /// How many addresses it is open on: of one, of IPv4, of all, of all without having asked for a family.
+    /// Ranks how many addresses the key covers: one, all IPv4, the IPv6 wildcard, or unspecified (both families).
     const fn width(&self) -> u8 {
         match self.ip {
             None => 3,
@@ -225,10 +226,10 @@ impl Key {
         }
     }
 
-    /// Where it would listen, if the host has the address.
-    fn look(&self) -> io::Result<SocketAddr> {
+    /// Checks that the host has the address, and returns where the route would listen.
+    fn check_address(&self) -> io::Result<SocketAddr> {
         let ip = self.ip.unwrap_or(Ipv6Addr::UNSPECIFIED.into());
-        Self { port: 0, ..*self }.bind_to(SocketAddr::new(ip, 0)).map_err(in_words)?;
+        Self { port: 0, ..*self }.bind_to(SocketAddr::new(ip, 0)).map_err(clarify_bind_error)?;
         Ok(SocketAddr::new(ip, self.port))
     }
 
@@ -243,10 +244,10 @@ impl Key {
         }
     }
 
-    /// The socket: of both families when no address is wanted, of IPv4 alone on a host without IPv6.
+    /// Binds the socket. Without an address it is dual-stack, or IPv4-only on a host without IPv6.
     fn bind(&self) -> io::Result<Socket> {
         match self.ip {
-            Some(ip) => self.bind_to(SocketAddr::new(ip, self.port)).map_err(in_words),
+            Some(ip) => self.bind_to(SocketAddr::new(ip, self.port)).map_err(clarify_bind_error),
             None => match self.bind_to(SocketAddr::from((Ipv6Addr::UNSPECIFIED, self.port))) {
                 Err(error) if no_v6(&error) => {
                     self.bind_to(SocketAddr::from((Ipv4Addr::UNSPECIFIED, self.port)))
@@ -267,7 +268,7 @@ impl Key {
             socket.set_only_v6(false)?;
         }
         if self.protocol == Protocol::Tcp {
-            // Only over connections that are closing; a listener in the way is still an error.
+            // Permits binding over closing connections; an existing listener is still an error.
             socket.set_reuse_address(true)?;
         }
         if self.port == 53 && address.ip().is_unspecified() {
@@ -282,17 +283,20 @@ impl Key {
     }
 }
 
-/// Whether the port of one route is open wherever that of the other is to be, and leads to the same.
+/// Whether the first route's socket covers the second's address and has the same upstreams.
 fn covers((by, route): &(Key, &Route), (key, other): &(Key, &Route)) -> bool {
     let reaches = by.width() > key.width() && (by.width() > 1 || key.ip.is_some_and(|ip| ip.is_ipv4()));
-    let led = |route: &Route| -> BTreeSet<SocketAddr> {
+    let upstreams_of = |route: &Route| -> BTreeSet<SocketAddr> {
         route.upstreams.iter().map(|upstream| SocketAddr::new(upstream.ip, upstream.port)).collect()
     };
-    reaches && (by.protocol, by.port) == (key.protocol, key.port) && by.port != 0 && led(route) == led(other)
+    reaches
+        && (by.protocol, by.port) == (key.protocol, key.port)
+        && by.port != 0
+        && upstreams_of(route) == upstreams_of(other)
 }
 
-/// The kernel's own words for it are about requests.
-fn in_words(error: io::Error) -> io::Error {
+/// Replaces the kernel's unclear message for `EADDRNOTAVAIL`.
+fn clarify_bind_error(error: io::Error) -> io::Error {
     match error.kind() {
         kind @ io::ErrorKind::AddrNotAvailable => {
             io::Error::new(kind, "the address is not assigned to this host")
@@ -301,12 +305,12 @@ fn in_words(error: io::Error) -> io::Error {
     }
 }
 
-/// Whether a socket failed for lack of IPv6: no such family (97), or no such address (99) when it is switched off.
+/// Whether binding failed for lack of IPv6: `EAFNOSUPPORT` (97), or `EADDRNOTAVAIL` (99) if it is disabled.
 fn no_v6(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(97 | 99))
 }
 
-impl Served {
+impl ListenerState {
     fn pool(&self) -> MutexGuard<'_, Pool> {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,5 +1,5 @@
-//! The only crate that touches a host: its container engine, firewall, files, the names and ports that it serves.
-//! It observes and does what `reconcile` decides; it decides nothing.
+//! The only crate that touches a host: its container engine, firewall, files, DNS and published ports. It observes the
+//! host and executes what `reconcile` plans, and makes no decisions itself.
 
 pub mod blocks;
 pub mod bridges;

@@ -54,8 +54,8 @@ struct Peer {
 }
 
 impl Config {
-    /// `None` for a state without a mesh. A peer with a malformed key is left out.
-    pub fn of(state: &DesiredState) -> Option<Self> {
+    /// Returns `None` for a state without a mesh. A peer with a malformed key is skipped.
+    pub fn from_state(state: &DesiredState) -> Option<Self> {
         let mesh = state.mesh.as_ref()?;
         let peers = state.peers.iter().filter_map(|peer| {
             Some(Peer {

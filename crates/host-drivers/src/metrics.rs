@@ -1,5 +1,5 @@
-//! Counters of the machine, of the agent and of replicas (REQ-8), from the kernel's own files: an engine's statistics cost
-//! it two samples of each container. What cannot be read is zero.
+//! Host, agent and replica metrics (REQ-8), read from the kernel's files because the engine's statistics take two
+//! samples per container. Values that cannot be read are zero.
 
 mod cgroup;
 mod net;
@@ -18,9 +18,9 @@ use reconcile::{Actual, ContainerState};
 
 use crate::facts::mount_of;
 
-/// Counters of the machine. `places` are directories whose file systems matter.
-pub fn host(places: &[&Path]) -> HostMetrics {
-    let (busy, total) = cpu(&text("/proc/stat"), tick_us());
+/// Returns the host's metrics, including the file systems of `paths`.
+pub fn host(paths: &[&Path]) -> HostMetrics {
+    let (busy, total) = cpu(&read_text("/proc/stat"), tick_us());
     let memory = Meminfo::from_file("/proc/meminfo").ok();
     HostMetrics {
         cpu_busy_us: busy,
@@ -29,17 +29,17 @@ pub fn host(places: &[&Path]) -> HostMetrics {
         mem_total_bytes: memory.as_ref().map_or(0, |it| it.mem_total),
         mem_available_bytes: memory.as_ref().and_then(|it| it.mem_available).unwrap_or(0),
         swap_used_bytes: memory.map_or(0, |it| it.swap_total.saturating_sub(it.swap_free)),
-        disk: disks(places),
-        net: net::interfaces(&text("/proc/net/dev")),
+        disk: disks(paths),
+        net: net::interfaces(&read_text("/proc/net/dev")),
     }
 }
 
-/// Memory of the machine in bytes.
+/// Returns the total memory in bytes.
 pub(crate) fn memory_total() -> u64 {
     Meminfo::from_file("/proc/meminfo").map_or(0, |it| it.mem_total)
 }
 
-/// Memory and processor time of this process and of its ended children; the rest is the caller's to count.
+/// Returns the memory and CPU time of this process, including exited children. The caller fills in the other fields.
 pub fn agent() -> AgentMetrics {
     let ticks = Stat::from_file("/proc/self/stat")
         .map_or(0, |it| (it.utime + it.stime).saturating_add_signed(it.cutime + it.cstime));
@@ -50,7 +50,7 @@ pub fn agent() -> AgentMetrics {
     }
 }
 
-/// Counters of the replicas that run. Those whose process is not known yet are left out until the next time.
+/// Returns the metrics of running replicas, skipping those whose PID is not known yet.
 pub fn replicas(actual: &Actual) -> Vec<ReplicaMetrics> {
     let containers = actual.containers.known().into_iter().flatten();
     containers
@@ -63,8 +63,9 @@ pub fn replicas(actual: &Actual) -> Vec<ReplicaMetrics> {
 }
 
 fn replica(id: &ReplicaId, container: &str, pid: u32) -> Option<ReplicaMetrics> {
-    let usage = cgroup::read(Path::new("/sys/fs/cgroup"), &text(&format!("/proc/{pid}/cgroup")), container)?;
-    let (rx_bytes, tx_bytes) = net::totals(&text(&format!("/proc/{pid}/net/dev")));
+    let usage =
+        cgroup::read(Path::new("/sys/fs/cgroup"), &read_text(&format!("/proc/{pid}/cgroup")), container)?;
+    let (rx_bytes, tx_bytes) = net::totals(&read_text(&format!("/proc/{pid}/net/dev")));
     Some(ReplicaMetrics {
         replica_id: id.clone(),
         cpu_us: usage.cpu_us,
@@ -76,12 +77,12 @@ fn replica(id: &ReplicaId, container: &str, pid: u32) -> Option<ReplicaMetrics> 
     })
 }
 
-fn disks(places: &[&Path]) -> Vec<DiskMetrics> {
-    let mounts = text("/proc/self/mounts");
+fn disks(paths: &[&Path]) -> Vec<DiskMetrics> {
+    let mounts = read_text("/proc/self/mounts");
     let mut seen = BTreeSet::new();
     let mut disks = Vec::new();
-    for place in places {
-        let Some((mount, _)) = mount_of(&mounts, &place.to_string_lossy()) else { continue };
+    for path in paths {
+        let Some((mount, _)) = mount_of(&mounts, &path.to_string_lossy()) else { continue };
         let Ok(found) = statvfs(mount.as_str()) else { continue };
         if seen.insert(mount.clone()) {
             let unit = found.fragment_size();
@@ -97,23 +98,23 @@ fn disks(places: &[&Path]) -> Vec<DiskMetrics> {
     disks
 }
 
-fn text(path: &str) -> String {
+fn read_text(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
-/// Microseconds of one tick of the kernel's counters.
+/// Returns the length of a kernel clock tick in microseconds.
 fn tick_us() -> u64 {
     let per_second = sysconf(SysconfVar::CLK_TCK).ok().flatten().and_then(|ticks| u64::try_from(ticks).ok());
     1_000_000 / per_second.filter(|ticks| *ticks > 0).unwrap_or(100)
 }
 
-/// Busy and whole time of all processors since boot. Time of guests is part of the user's already.
+/// Returns the busy and total CPU time since boot. Guest time is already included in user time.
 fn cpu(stat: &str, tick_us: u64) -> (u64, u64) {
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu ")).unwrap_or_default();
     let fields: Vec<u64> =
-        line.split_ascii_whitespace().take(8).filter_map(|word| word.parse().ok()).collect();
+        line.split_ascii_whitespace().take(8).filter_map(|field| field.parse().ok()).collect();
     let total: u64 = fields.iter().sum();
-    // The fourth and fifth are idle and waiting for a disk.
+    // The fourth and fifth fields are idle and iowait.
     let idle: u64 = fields.iter().skip(3).take(2).sum();
     ((total - idle) * tick_us, total * tick_us)
 }
@@ -135,6 +136,6 @@ mod tests {
         assert!(metrics.cpu_total_us > metrics.cpu_busy_us && metrics.mem_total_bytes > 0);
         assert!(!metrics.disk.is_empty());
         assert!(agent().rss_bytes > 0);
-        assert!(crate::facts::fullness(Path::new("/")).is_some());
+        assert!(crate::facts::disk_usage(Path::new("/")).is_some());
     }
 }

@@ -1,6 +1,6 @@
-//! The process that serves names and ports on a host. It is one of its own, so that neither an update nor a crash of the
-//! agent interrupts a connection (R41). It decides nothing: the agent gives it a configuration over a socket, and hears
-//! for each item how it stands.
+//! netd, the process that serves DNS and published ports on a host. It is separate from the agent, so that an agent
+//! upgrade or crash interrupts no connection (R41). It makes no decisions: the agent sends a configuration over a
+//! socket and receives the status of each item.
 
 mod client;
 mod config;

@@ -1,8 +1,8 @@
-//! The firewall table in the kernel, by the `nft` program: put in place at once or not at all, and looked after on every
-//! pass (R48). Outside of our table only the accept rules of `iptables` are written.
+//! Manages our nftables table through `nft`. The table is replaced atomically and verified on every reconcile pass
+//! (R48). Outside it, only the accept rules in `iptables` are written.
 //!
-//! The kernel counts how often its rules were changed. As long as that number is the one that our own change left
-//! behind, nothing needs to be listed and no process is started.
+//! The kernel increments a generation number on every ruleset change. While it equals the generation after our last
+//! write, no listing or subprocess is needed.
 
 mod conntrack;
 mod docker;
@@ -22,11 +22,10 @@ pub use generation::has_table;
 pub use iptables::Iptables;
 pub use program::{NftError, Program};
 
-/// How often a table is applied again when others change rules at the same moment, so that what was listed cannot be
-/// told from what they did.
-const TRIES: u32 = 5;
+/// Maximum number of attempts to apply the table when concurrent ruleset changes make the listing unreliable.
+const MAX_ATTEMPTS: u32 = 5;
 
-/// The owner of the table. One per host; it remembers what it put in place.
+/// Owns the table and remembers what it last applied. One per host.
 #[derive(Debug)]
 pub struct Nft {
     program: Program,
@@ -37,110 +36,111 @@ pub struct Nft {
 #[derive(Debug)]
 struct Applied {
     ruleset: Ruleset,
-    /// SHA-256 of how nft prints the table, as it does not print what it was given.
+    /// SHA-256 of nft's listing of the table, which differs from its input.
     listing: [u8; 32],
-    /// The kernel's number at which the listing was known to be right.
+    /// Ruleset generation at which the listing was last verified.
     generation: Option<u32>,
 }
 
-/// What `ensure` found and did.
+/// Outcome of `ensure`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ensured {
-    /// The table was in place.
+pub enum EnsureOutcome {
+    /// The table was already up to date.
     InPlace,
-    /// It was put in place: it is another than before, or the first since this process began.
+    /// The table was applied because the ruleset changed, or for the first time since startup.
     Applied,
-    /// Somebody had changed or removed it behind our back; it is in place again. To be reported.
+    /// The table was modified or deleted externally and has been restored. Callers should report this.
     Restored(Drift),
 }
 
-/// What had become of the table.
+/// How the table drifted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Drift {
-    /// It was gone, as after `nft flush ruleset`.
+    /// It was deleted, for example by `nft flush ruleset`.
     Missing,
-    /// It was another.
+    /// Its contents were modified.
     Altered,
 }
 
 impl Nft {
-    /// An owner that knows nothing yet: its first `ensure` applies.
+    /// Creates a manager with no cached state, so the first `ensure` always applies.
     pub fn new(program: Program) -> Self {
         Self { program, applied: None, docker: docker::Cache::default() }
     }
 
-    /// Brings the table in place, if it is not. Costs one question to the kernel when nobody changed any rules, one
-    /// listing when somebody did, and two processes of nft when the table has to be written.
+    /// Applies the table unless it is up to date. Costs one netlink query if no rules changed, one listing if any did,
+    /// and two nft processes if the table must be written.
     ///
     /// # Errors
-    /// When nft cannot be run or refuses; then the kernel has what it had before.
-    pub async fn ensure(&mut self, wanted: &Ruleset) -> Result<Ensured, NftError> {
+    /// Fails if nft cannot be run or returns an error. The kernel's ruleset is then unchanged.
+    pub async fn ensure(&mut self, wanted: &Ruleset) -> Result<EnsureOutcome, NftError> {
         let outcome = match &mut self.applied {
             Some(applied) if applied.ruleset == *wanted => {
-                let generation = generation::now().ok();
+                let generation = generation::current().ok();
                 if generation.is_some() && applied.generation == generation {
-                    return Ok(Ensured::InPlace);
+                    return Ok(EnsureOutcome::InPlace);
                 }
                 match self.program.list(TABLE).await? {
                     Some(listing) if digest(&listing) == applied.listing => {
-                        // Read before the listing: a change in between is looked at again the next time.
+                        // The generation was read before the listing, so a change in between is caught on the next
+                        // pass.
                         applied.generation = generation;
-                        return Ok(Ensured::InPlace);
+                        return Ok(EnsureOutcome::InPlace);
                     }
-                    Some(_) => Ensured::Restored(Drift::Altered),
-                    None => Ensured::Restored(Drift::Missing),
+                    Some(_) => EnsureOutcome::Restored(Drift::Altered),
+                    None => EnsureOutcome::Restored(Drift::Missing),
                 }
             }
-            _ => Ensured::Applied,
+            _ => EnsureOutcome::Applied,
         };
         self.applied = None;
         self.applied = Some(self.apply(wanted).await?);
         Ok(outcome)
     }
 
-    /// Takes the table away, for a host that leaves.
+    /// Deletes the table when the host leaves.
     ///
     /// # Errors
-    /// When nft cannot be run or refuses.
+    /// Fails if nft cannot be run or returns an error.
     pub async fn remove(&mut self) -> Result<(), NftError> {
         self.applied = None;
         self.program.apply(&format!("table {TABLE}\ndelete table {TABLE}\n")).await
     }
 
-    /// Whether the engine's own chains are there. Without them containers have no way out and ports of others do not
-    /// work; only a restart of the engine brings them back, and that is not ours to do (R48).
+    /// Checks whether Docker's own chains exist. Without them, containers have no outbound access and ports that Docker
+    /// publishes do not work. Only an engine restart restores them, which is left to the operator (R48).
     ///
     /// # Errors
-    /// When nft cannot be run or refuses.
+    /// Fails if nft cannot be run or returns an error.
     pub async fn docker_firewall(&mut self) -> Result<DockerFirewall, NftError> {
-        self.docker.look(&self.program).await
+        self.docker.check(&self.program).await
     }
 
-    /// Our bridges into which Docker's nftables backend drops forwarded packets. No rule of ours overrides that.
+    /// Returns our bridges for which Docker's nftables backend drops forwarded packets. Our rules cannot override that.
     ///
     /// # Errors
-    /// When nft cannot be run or refuses.
+    /// Fails if nft cannot be run or returns an error.
     pub async fn bridges_closed_by_docker(&mut self) -> Result<Vec<String>, NftError> {
         self.docker.closed_bridges(&self.program).await
     }
 
-    /// Writes the table and keeps how nft prints it. One batch raises the kernel's number by one; any other step means
-    /// that somebody else wrote too, and the listing may be theirs.
+    /// Writes the table and records its listing. One batch increments the generation by one; any other increment means
+    /// a concurrent write, which the listing may include.
     async fn apply(&self, wanted: &Ruleset) -> Result<Applied, NftError> {
         let mut last = None;
-        for _ in 0..TRIES {
-            let before = generation::now().ok();
+        for _ in 0..MAX_ATTEMPTS {
+            let before = generation::current().ok();
             self.program.apply(&wanted.batch()).await?;
             let listing = self.program.list(TABLE).await?;
-            let after = generation::now().ok();
+            let after = generation::current().ok();
             let Some(listing) = listing else { continue };
-            let alone = before.map(|before| before.wrapping_add(1)) == after;
+            let uncontended = before.map(|before| before.wrapping_add(1)) == after;
             last = Some(Applied {
                 ruleset: wanted.clone(),
                 listing: digest(&listing),
-                generation: after.filter(|_| alone),
+                generation: after.filter(|_| uncontended),
             });
-            if alone {
+            if uncontended {
                 break;
             }
         }

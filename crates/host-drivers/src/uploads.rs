@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use host_proto::DesiredState;
 use host_proto::id::VolumeId;
 use reconcile::uploads::Synced;
-use reconcile::{Trouble, TroubleKind};
+use reconcile::{StepError, StepErrorKind};
 
 use crate::docker::Engine;
 
@@ -21,7 +21,7 @@ pub trait BlobSource: std::fmt::Debug + Send + Sync {
     fn fetch<'a>(&'a self, sha256: &'a str) -> BoxFuture<'a, io::Result<Vec<u8>>>;
 }
 
-/// The driver. Clones share what they know. The default one can download nothing.
+/// The uploads driver. Clones share state. The default instance has no blob source.
 #[derive(Debug, Clone, Default)]
 pub struct Uploads {
     source: Option<Arc<dyn BlobSource>>,
@@ -45,7 +45,7 @@ impl Uploads {
         engine: &Engine,
         desired: &DesiredState,
         id: &VolumeId,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), StepError> {
         let Some(volume) = desired.volume(id) else { return Ok(()) };
         // A sync that fails halfway has undone the one before it.
         self.synced.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
@@ -58,16 +58,17 @@ impl Uploads {
         };
         // An adopting host may run containers whose snapshots the state does not list.
         let collect = !desired.adopt;
-        let kept = tokio::task::spawn_blocking(move || merge::sync(&root, &uploads, &fetch, collect)).await;
-        let kept = kept.unwrap_or_else(|error| Err(error.into()));
-        let kept = kept.map_err(|error| Trouble {
+        let conflicts =
+            tokio::task::spawn_blocking(move || merge::sync(&root, &uploads, &fetch, collect)).await;
+        let conflicts = conflicts.unwrap_or_else(|error| Err(error.into()));
+        let conflicts = conflicts.map_err(|error| StepError {
             text: format!("sync uploaded files: {error}"),
-            kind: TroubleKind::Retry,
+            kind: StepErrorKind::Retry,
         })?;
         self.synced
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .insert(id.clone(), Synced::new(desired, volume, kept));
+            .insert(id.clone(), Synced::new(desired, volume, conflicts));
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
-//! The host's side as a machine that never waits: [`Session`] lives from the start of the agent to its end, over any
-//! number of connections. It opens no socket, reads no clock and knows no file; `host-agent` carries bytes and time.
+//! The host side of the protocol, as a sans-I/O state machine. A `Session` lasts for the agent's lifetime, across any
+//! number of connections. It uses no sockets, clocks or files; `host-agent` supplies bytes and time.
 //!
-//! Where next: [`Input`] and [`Output`] are the two vocabularies, `session.rs` is the life of the connection,
-//! `inbox.rs` reads what the server says, `pause.rs` says how long to stay away.
+//! `Input` and `Output` are the interface, `session.rs` is the connection lifecycle, `inbox.rs` handles server
+//! messages, and `reconnect.rs` decides when to reconnect.
 
 mod backoff;
 mod inbox;
@@ -13,5 +13,5 @@ mod pause;
 mod session;
 
 pub use input::{Failure, Input};
-pub use output::{Away, Event, Output, WhichToken};
+pub use output::{Event, OfflineCause, Output, TokenChoice};
 pub use session::{Position, Session, Settings};

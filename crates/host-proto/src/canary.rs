@@ -7,7 +7,7 @@ use crate::desired::Upstream;
 /// The number of latency buckets. The last one starts at 33 s.
 pub const BUCKETS: usize = 32;
 
-/// The new release's part of a route. A host that does not know it sends every request to the old release.
+/// The new release's part of a route. A host that does not support this field sends every request to the old release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Split {
     /// Identifies the stage. Routes with the same ID share their counters.
@@ -23,18 +23,18 @@ pub struct Split {
 /// The requests of one stage.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Comparison {
-    /// Those for the old release.
+    /// Requests to the old release.
     pub baseline: Sample,
-    /// Those for the new release.
+    /// Requests to the new release.
     pub canary: Sample,
 }
 
 /// The requests for one release.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Sample {
-    /// Those that got a 5xx status, or no response from the first replica that was tried.
+    /// Requests that got a 5xx status, or no response from the first replica that was tried.
     pub errors: u64,
-    /// All of them, by the [`bucket`] of the time until the response headers.
+    /// Histogram of all requests by the `bucket` of their time to response headers.
     pub latency: [u64; BUCKETS],
 }
 

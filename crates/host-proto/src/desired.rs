@@ -1,6 +1,6 @@
-//! The desired state of a host: everything that it should run, as one document (STATE-1). The control plane computes
-//! it, it travels whole (R26), the host keeps it encrypted and works towards it. It is the wire form and the input of
-//! `reconcile` at once. Fields are only ever added; what a reader does not know it ignores.
+//! The desired state of a host: everything that it should run, as one document (STATE-1). The control plane computes it
+//! and sends it whole (R26); the host stores it encrypted and reconciles towards it. It is both the wire format and the
+//! input of `reconcile`. Fields are only ever added, and readers ignore unknown ones.
 
 mod ingress;
 mod net;
@@ -19,8 +19,9 @@ use serde::{Deserialize, Serialize};
 
 pub use ingress::{Acme, AcmeOrder, Domain, HttpRoute, Ingress};
 pub use net::{
-    Action, Certificate, Chain, Dns, DnsPolicy, DnsRecord, DnsValue, Egress, FirewallRule, Network, Peer,
-    PortRange, Protocol, RecordType, Route, RouteKind, SERVICE_ADDRESSES, ServiceAddress, Upstream, Where,
+    Action, AddressMatch, Certificate, Chain, Dns, DnsPolicy, DnsRecord, DnsValue, Egress, FirewallRule,
+    Network, Peer, PortRange, Protocol, RecordType, Route, RouteKind, SERVICE_ADDRESSES, ServiceAddress,
+    Upstream,
 };
 pub use overrides::{EngineOverrides, NAMESPACE_MODES, host_capabilities, is_time_zone};
 pub use registry::registry_of;
@@ -39,17 +40,18 @@ use crate::secret::Secret;
 /// What a host should run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DesiredState {
-    /// Which history the generation counts in: made at install and at each restore; compared for equality only (R31).
+    /// Identifies the sequence of generations. Created at install and at each restore, and compared only for equality
+    /// (R31).
     pub epoch: String,
     /// Higher than anything that the host applied in this epoch (CONNECT-4, STATE-6).
     pub generation: u64,
-    /// Reserved for differences.
+    /// Reserved for incremental updates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_generation: Option<u64>,
     /// Add and change, remove nothing (STATE-7).
     #[serde(default)]
     pub adopt: bool,
-    /// How many objects may be removed at most (R33).
+    /// Maximum numbers of objects that may be removed (R33).
     #[serde(default)]
     pub removals: Removals,
     /// SHA-256 of each section, to be echoed by the host.
@@ -58,13 +60,13 @@ pub struct DesiredState {
     /// Replicas that may not start, even from the cache (R85).
     #[serde(default)]
     pub fenced_replica_ids: Vec<ReplicaId>,
-    /// Whether the host takes part.
+    /// The host's scheduling mode.
     #[serde(default)]
     pub mode: Mode,
     /// Networks of projects on this host.
     #[serde(default)]
     pub networks: Vec<Network>,
-    /// What may pass beside what the networks say; everything else is refused.
+    /// Traffic allowed in addition to what the networks allow; everything else is denied.
     #[serde(default)]
     pub firewall: Vec<FirewallRule>,
     /// The other hosts of the mesh.
@@ -73,13 +75,13 @@ pub struct DesiredState {
     /// How networks extend to the peers; absent without peers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesh: Option<crate::mesh::Mesh>,
-    /// What names the containers can ask for.
+    /// DNS names that containers can resolve.
     #[serde(default)]
     pub dns: Dns,
     /// Volumes to keep.
     #[serde(default)]
     pub volumes: Vec<Volume>,
-    /// Files and secrets that replicas see.
+    /// Files and secrets that are mounted into replicas.
     #[serde(default)]
     pub files: Vec<File>,
     /// Containers.
@@ -88,7 +90,7 @@ pub struct DesiredState {
     /// Foreign containers that an adoption stops or restores.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<Takeover>,
-    /// Ports and names that traffic comes in by.
+    /// Published ports and names for inbound traffic.
     #[serde(default)]
     pub routes: Vec<Route>,
     /// HTTP routes by domain; only on ingress hosts.
@@ -100,13 +102,13 @@ pub struct DesiredState {
     /// Credentials for registries.
     #[serde(default)]
     pub registry: Registry,
-    /// When old images go.
+    /// Image garbage collection settings.
     #[serde(default)]
     pub gc: Gc,
 }
 
 impl DesiredState {
-    /// A state that asks for nothing.
+    /// An empty desired state.
     pub fn empty(epoch: impl Into<String>, generation: u64) -> Self {
         Self {
             epoch: epoch.into(),
@@ -134,48 +136,41 @@ impl DesiredState {
         }
     }
 
-    /// The file with this identifier.
     pub fn file(&self, id: &FileId) -> Option<&File> {
         self.files.iter().find(|file| file.id == *id)
     }
 
-    /// The volume with this identifier.
     pub fn volume(&self, id: &VolumeId) -> Option<&Volume> {
         self.volumes.iter().find(|volume| volume.id == *id)
     }
 }
 
-/// How many of our objects a host may remove at most to reach a state (R33): an empty list that comes from a fault must
-/// not empty a host.
+/// Maximum numbers of managed objects that a host may remove to reach a state (R33), so that a list that is empty
+/// because of a bug cannot wipe a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Removals {
-    /// Containers.
     pub replicas: u32,
-    /// Volumes; they are removed only with `state: delete` besides.
+    /// Volumes also need `state: delete` to be removed.
     pub volumes: u32,
-    /// Networks.
     pub networks: u32,
-    /// Routes.
     pub routes: u32,
-    /// Certificates.
     pub certificates: u32,
 }
 
-/// Whether a host takes part.
+/// A host's scheduling mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// As usual.
     #[default]
     Normal,
-    /// Gets nothing new.
+    /// Accepts no new replicas.
     Cordoned,
-    /// Is being emptied.
+    /// Its replicas are being moved away.
     Draining,
-    /// Is out of service.
+    /// Out of service.
     Maintenance,
-    /// A later version's word: treated as `Normal`.
+    /// A value from a newer version, treated as `Normal`.
     #[serde(other)]
     Unknown,
 }
@@ -183,26 +178,26 @@ pub enum Mode {
 /// A volume of a project on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
-    /// Its identifier, kept as a label.
+    /// Stored as a label on the volume.
     pub id: VolumeId,
     /// The engine's name for it.
     pub name: String,
-    /// The engine's driver; `local` unless it says otherwise.
+    /// The engine's volume driver; defaults to `local`.
     #[serde(default = "local")]
     pub driver: String,
     /// The driver's options.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
-    /// Whether it is kept.
+    /// Whether the volume is kept or deleted.
     #[serde(default)]
     pub state: VolumeState,
     /// Must equal the identifier for a removal to take place (R43).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delete_confirmation: Option<String>,
-    /// Who uses it.
+    /// The service that uses the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner_service_id: Option<ServiceId>,
-    /// Who creates it; the agent when absent.
+    /// What creates the volume; the agent if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<VolumeOrigin>,
     /// Files that the agent keeps in it. Where two overlap, the later one wins.
@@ -211,7 +206,7 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// What its options make of it.
+    /// The kind of volume that its options describe.
     pub fn kind(&self) -> VolumeKind<'_> {
         volume_kind(&self.options)
     }
@@ -221,24 +216,24 @@ fn local() -> String {
     "local".to_owned()
 }
 
-/// Whether a volume is kept.
+/// Whether a volume is kept or deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeState {
-    /// Kept, made when it is missing. A volume that is not listed at all is kept too: it is only no longer made.
+    /// Kept, and created if it is missing. An unlisted volume is also kept, but is not recreated.
     #[default]
     Present,
-    /// To be removed, when the confirmation is right.
+    /// Removed if `delete_confirmation` matches.
     Delete,
-    /// A later version's word: treated as `Present`.
+    /// A value from a newer version, treated as `Present`.
     #[serde(other)]
     Unknown,
 }
 
-/// A file that replicas see, read-only.
+/// A read-only file that is mounted into replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct File {
-    /// Its identifier: another one when the content is another.
+    /// Changes whenever the content changes.
     pub id: FileId,
     /// SHA-256 of the content, 64 hexadecimal digits.
     pub sha256: String,
@@ -279,25 +274,24 @@ pub struct Registry {
 /// The credential for one registry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistryAuth {
-    /// Host and port as they stand in an image reference; `docker.io` for references without one.
+    /// Host and port as in an image reference; `docker.io` for references without one.
     pub registry: String,
-    /// Who pulls.
     pub username: String,
-    /// Its password or token.
+    /// Password or token.
     pub password: Secret,
 }
 
-/// When old images go (R43).
+/// Image garbage collection settings (R43).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Gc {
-    /// Images of this many releases of each service stay.
+    /// Number of releases per service whose images are kept.
     pub keep_releases: u32,
-    /// Begins when the disk is this full, in percent.
+    /// Disk usage at which collection starts, in percent.
     pub disk_high_pct: u8,
-    /// Ends when the disk is this full, in percent.
+    /// Disk usage at which collection stops, in percent.
     pub disk_low_pct: u8,
-    /// Nothing younger goes, in milliseconds.
+    /// Minimum age of a collected image, in milliseconds.
     pub min_age_ms: u64,
 }
 

@@ -1,50 +1,49 @@
-//! How messages travel: one JSON object in each text frame, `{"type", "id", "re", "data"}`. The head is read first and
-//! `data` only when the type is known, so an unknown type costs nothing and can be answered by its id.
+//! Message framing: one JSON object per text frame, `{"type", "id", "re", "data"}`. The envelope is parsed first and
+//! `data` only if the type is known, so an unknown type is cheap to skip and can be answered by its id.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::limits::{MAX_MESSAGE, WORD};
+use crate::limits::{MAX_MESSAGE, MAX_SHORT_TEXT_CHARS};
 
-/// A message with its place in a conversation.
+/// A message with its correlation ids.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame<M> {
-    /// Set when an answer is expected.
+    /// Set if a response is expected.
     pub id: Option<String>,
-    /// The `id` that this answers.
+    /// The `id` of the request that this responds to.
     pub re: Option<String>,
-    /// What is said.
     pub body: M,
 }
 
 impl<M> Frame<M> {
-    /// A message that expects no answer.
-    pub fn plain(body: M) -> Self {
+    /// Creates a message that expects no response.
+    pub fn notification(body: M) -> Self {
         Self { id: None, re: None, body }
     }
 
-    /// A message that expects an answer.
-    pub fn asking(id: impl Into<String>, body: M) -> Self {
+    /// Creates a message that expects a response.
+    pub fn request(id: impl Into<String>, body: M) -> Self {
         Self { id: Some(id.into()), re: None, body }
     }
 
-    /// The answer to a message.
-    pub fn answering(re: Option<String>, body: M) -> Self {
+    /// Creates a response to the request `re`.
+    pub fn response(re: Option<String>, body: M) -> Self {
         Self { id: None, re, body }
     }
 }
 
 /// The messages that one side understands.
 pub trait Body: Sized {
-    /// The name on the wire.
+    /// Returns the wire `type`.
     fn kind(&self) -> &'static str;
-    /// The content on the wire.
+    /// Returns the encoded `data`.
     fn data(&self) -> Result<Box<RawValue>, serde_json::Error>;
-    /// The message of a name and a content; `None` when the name is not known.
+    /// Decodes a message from its `type` and `data`. Returns `None` for an unknown type.
     fn read(kind: &str, data: &RawValue) -> Option<Result<Self, serde_json::Error>>;
 }
 
-/// A frame that is no message of ours. Never carries what was received: it could be a secret.
+/// An invalid frame. Never includes the received data, which could contain secrets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// Longer than [`MAX_MESSAGE`] (REQ-11).
@@ -53,39 +52,36 @@ pub enum DecodeError {
     /// Not JSON, or without a type.
     #[error("invalid message: {reason} at line {line}, column {column}")]
     Malformed {
-        /// What is wrong.
         reason: &'static str,
-        /// Where, from 1.
+        /// 1-based.
         line: usize,
-        /// Where, from 1.
+        /// 1-based.
         column: usize,
     },
-    /// A type that this version does not know: answered when it has an id, else dropped.
+    /// A type that this version does not know. Answered if it has an id, otherwise dropped.
     #[error("unknown message type")]
     UnknownType {
-        /// Its name, at most 64 bytes of it.
+        /// The type name, truncated to 64 characters.
         kind: String,
-        /// What to answer to.
+        /// The request id to respond to.
         id: Option<String>,
     },
-    /// A known type with a content that does not fit.
+    /// A known type with invalid `data`.
     #[error("cannot decode `{kind}`: {reason} at line {line}, column {column} of its data")]
     BadData {
-        /// Which type.
         kind: String,
-        /// What to answer to.
+        /// The request id to respond to.
         id: Option<String>,
-        /// What is wrong.
         reason: &'static str,
-        /// Where, from 1.
+        /// 1-based.
         line: usize,
-        /// Where, from 1.
+        /// 1-based.
         column: usize,
     },
 }
 
 #[derive(Deserialize)]
-struct Head<'a> {
+struct Envelope<'a> {
     #[serde(rename = "type")]
     kind: std::borrow::Cow<'a, str>,
     #[serde(default)]
@@ -97,7 +93,7 @@ struct Head<'a> {
 }
 
 #[derive(Serialize)]
-struct Out<'a> {
+struct OutgoingEnvelope<'a> {
     #[serde(rename = "type")]
     kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -108,54 +104,59 @@ struct Out<'a> {
 }
 
 impl<M: Body> Frame<M> {
-    /// The text that travels.
+    /// Encodes the frame as JSON.
     ///
     /// # Errors
-    /// Never for the messages of this crate: their maps have texts as keys.
+    /// Never fails for this crate's messages, whose map keys are strings.
     pub fn encode(&self) -> Result<String, serde_json::Error> {
         let data = self.body.data()?;
-        let out = Out { kind: self.body.kind(), id: self.id.as_deref(), re: self.re.as_deref(), data: &data };
+        let out = OutgoingEnvelope {
+            kind: self.body.kind(),
+            id: self.id.as_deref(),
+            re: self.re.as_deref(),
+            data: &data,
+        };
         serde_json::to_string(&out)
     }
 
-    /// Reads a text.
+    /// Decodes a text frame.
     ///
     /// # Errors
-    /// See [`DecodeError`]; the connection lives on after each but [`DecodeError::TooLarge`].
+    /// See `DecodeError`. Only `TooLarge` is fatal to the connection.
     pub fn decode(text: &str) -> Result<Self, DecodeError> {
         if text.len() > MAX_MESSAGE {
             return Err(DecodeError::TooLarge);
         }
-        let head: Head<'_> = serde_json::from_str(text).map_err(|error| DecodeError::Malformed {
+        let head: Envelope<'_> = serde_json::from_str(text).map_err(|error| DecodeError::Malformed {
             reason: reason(&error),
             line: error.line(),
             column: error.column(),
         })?;
-        // An id longer than any of ours cannot be answered to.
-        let [id, re] = [head.id, head.re].map(|id| id.filter(|id| id.len() <= WORD));
-        let nothing;
+        // Drop oversized ids: they cannot be responded to.
+        let [id, re] = [head.id, head.re].map(|id| id.filter(|id| id.len() <= MAX_SHORT_TEXT_CHARS));
+        let null;
         let data = match head.data {
             Some(data) => data,
             None => {
-                nothing = RawValue::NULL;
-                nothing
+                null = RawValue::NULL;
+                null
             }
         };
         match M::read(&head.kind, data) {
             Some(Ok(body)) => Ok(Self { id, re, body }),
             Some(Err(error)) => Err(DecodeError::BadData {
-                kind: shortened(&head.kind),
+                kind: sanitize_type_name(&head.kind),
                 id,
                 reason: reason(&error),
                 line: error.line(),
                 column: error.column(),
             }),
-            None => Err(DecodeError::UnknownType { kind: shortened(&head.kind), id }),
+            None => Err(DecodeError::UnknownType { kind: sanitize_type_name(&head.kind), id }),
         }
     }
 }
 
-/// What kind of fault it is. serde's own text quotes values.
+/// Describes the error category, because serde's own message quotes values.
 fn reason(error: &serde_json::Error) -> &'static str {
     match error.classify() {
         serde_json::error::Category::Io => "read error",
@@ -165,6 +166,6 @@ fn reason(error: &serde_json::Error) -> &'static str {
     }
 }
 
-fn shortened(kind: &str) -> String {
+fn sanitize_type_name(kind: &str) -> String {
     kind.chars().filter(|character| !character.is_control()).take(64).collect()
 }

@@ -1,58 +1,57 @@
-//! How desired states are numbered: a generation counts within an epoch, and an epoch is one history of one store.
-//! Epochs are compared for equality only (R31).
+//! Numbering of desired states. A generation counts within an epoch, and an epoch is one history of one store. Epochs
+//! are compared for equality only (R31).
 
 use crate::message::Hello;
 
-/// The place of a state in its history.
+/// Identifies a desired state by epoch and generation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Mark {
-    /// Which history.
+pub struct StateVersion {
     pub epoch: String,
-    /// Which state of it; 0 before the first.
+    /// 0 before the first state.
     pub generation: u64,
 }
 
-impl Mark {
-    /// The mark of an epoch in which nothing was numbered yet.
+impl StateVersion {
     pub fn new(epoch: impl Into<String>, generation: u64) -> Self {
         Self { epoch: epoch.into(), generation }
     }
 }
 
-/// How a host that says hello stands to what the store knows.
+/// How the version in a host's `hello` relates to the stored version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
-    /// It applied nothing yet, or something of another epoch: its first state is one to adopt (R32).
+pub enum SyncStatus {
+    /// The host has applied nothing, or a state of another epoch. Its first state is sent for adoption (R32).
     OtherEpoch,
-    /// It is at, or behind, what was numbered.
+    /// The host is at or behind the stored generation.
     Known,
-    /// It applied a state that the store never numbered: the store was rolled back. A new epoch is due, to adopt
-    /// (R26); numbering on from here would give two states one number.
+    /// The host applied a generation that the store never issued, so the store was rolled back. This requires a new
+    /// epoch with adoption (R26); continuing would give two states the same generation.
     Ahead,
 }
 
 impl Hello {
-    /// What the host applied last; `None` when it is new, or lost its cache.
-    pub fn applied(&self) -> Option<Mark> {
-        self.epoch.as_ref().map(|epoch| Mark::new(epoch.clone(), self.generation))
+    /// Returns the last applied version, or `None` if the host is new or lost its cache.
+    pub fn applied(&self) -> Option<StateVersion> {
+        self.epoch.as_ref().map(|epoch| StateVersion::new(epoch.clone(), self.generation))
     }
 }
 
-/// How a host stands to what the store numbered last for it.
-pub fn standing(stored: &Mark, applied: Option<&Mark>) -> Standing {
+/// Compares a host's applied version with the stored one.
+pub fn sync_status(stored: &StateVersion, applied: Option<&StateVersion>) -> SyncStatus {
     match applied {
-        Some(applied) if applied.epoch != stored.epoch => Standing::OtherEpoch,
-        Some(applied) if applied.generation > stored.generation => Standing::Ahead,
-        Some(_) => Standing::Known,
-        None => Standing::OtherEpoch,
+        Some(applied) if applied.epoch != stored.epoch => SyncStatus::OtherEpoch,
+        Some(applied) if applied.generation > stored.generation => SyncStatus::Ahead,
+        Some(_) => SyncStatus::Known,
+        None => SyncStatus::OtherEpoch,
     }
 }
 
-/// The number of the next state of an epoch: above what was numbered and above what the host applied in that epoch
-/// (CONNECT-4). Make it durable before the state is sent. `None` when the numbers of the epoch are used up.
-pub fn next_generation(stored: &Mark, applied: Option<&Mark>) -> Option<u64> {
-    let applied = applied.filter(|applied| applied.epoch == stored.epoch).map_or(0, |mark| mark.generation);
-    // Numbers above 2^53 - 1 do not survive a reader whose numbers are floating point.
+/// Returns the next generation of an epoch, above both the stored one and the one the host applied in that epoch
+/// (CONNECT-4). Persist it before sending the state. Returns `None` if the epoch's generations are exhausted.
+pub fn next_generation(stored: &StateVersion, applied: Option<&StateVersion>) -> Option<u64> {
+    let applied =
+        applied.filter(|applied| applied.epoch == stored.epoch).map_or(0, |version| version.generation);
+    // Readers that parse numbers as floating point lose precision above 2^53 - 1.
     stored.generation.max(applied).checked_add(1).filter(|next| *next < 1 << 53)
 }
 
@@ -61,11 +60,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_number_is_above_both_of_the_same_epoch() {
-        let stored = Mark::new("a", 7);
+    fn next_generation_exceeds_stored_and_applied() {
+        let stored = StateVersion::new("a", 7);
         assert_eq!(next_generation(&stored, None), Some(8));
-        assert_eq!(next_generation(&stored, Some(&Mark::new("a", 9))), Some(10));
-        assert_eq!(next_generation(&stored, Some(&Mark::new("b", 900))), Some(8));
-        assert_eq!(next_generation(&Mark::new("a", (1 << 53) - 1), None), None);
+        assert_eq!(next_generation(&stored, Some(&StateVersion::new("a", 9))), Some(10));
+        assert_eq!(next_generation(&stored, Some(&StateVersion::new("b", 900))), Some(8));
+        assert_eq!(next_generation(&StateVersion::new("a", (1 << 53) - 1), None), None);
     }
 }

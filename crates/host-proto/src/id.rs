@@ -1,27 +1,27 @@
-//! Identifiers: a prefix that says what is named, and 26 characters of a ULID. They are made by the control plane (or,
-//! for messages, by the sender) and only compared here, so any text with the right prefix and harmless characters is
-//! one: a later version may make them another way.
+//! Identifiers: a type prefix and a 26-character ULID. The control plane generates them (the sender, for messages) and
+//! this crate only compares them. Any string with the right prefix and safe characters is valid, so a later version can
+//! change the format.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// Longest identifier in bytes.
+/// Maximum identifier length in bytes.
 pub const MAX_ID: usize = 64;
 
-/// A text that is no identifier of the kind that was expected.
+/// A string is not a valid identifier of the expected kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("expected an identifier starting with `{prefix}`")]
 pub struct BadId {
-    /// What it should begin with.
+    /// The expected prefix.
     pub prefix: &'static str,
 }
 
 fn check(text: &str, prefix: &'static str) -> Result<(), BadId> {
     let rest = text.strip_prefix(prefix).ok_or(BadId { prefix })?;
-    let harmless = rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
-    if rest.is_empty() || text.len() > MAX_ID || !harmless { Err(BadId { prefix }) } else { Ok(()) }
+    let valid_chars = rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
+    if rest.is_empty() || text.len() > MAX_ID || !valid_chars { Err(BadId { prefix }) } else { Ok(()) }
 }
 
 macro_rules! ids {
@@ -32,15 +32,15 @@ macro_rules! ids {
         pub struct $name(String);
 
         impl $name {
-            /// What every identifier of this kind begins with.
+            /// Prefix of all identifiers of this kind.
             pub const PREFIX: &'static str = $prefix;
 
-            /// The identifier of a moment (milliseconds since 1970) and 80 random bits: identifiers sort by age.
+            /// Generates an identifier from a Unix time in milliseconds and 80 random bits. Identifiers sort by
+            /// creation time.
             pub fn generate(unix_ms: u64, random: [u8; 10]) -> Self {
                 Self(format!("{}{}", $prefix, ulid(unix_ms, random)))
             }
 
-            /// The text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -78,19 +78,19 @@ ids! {
     ReplicaId = "rep_";
     /// A service of a project.
     ServiceId = "svc_";
-    /// What a service runs: image and settings, never changed after it was made.
+    /// An immutable version of a service's image and settings.
     ReleaseId = "rel_";
     /// A project: what one Compose file describes.
     ProjectId = "prj_";
-    /// A network of a project on a host; another one when something about it changes that an engine cannot change (R35).
+    /// A project network on a host. Changes when a setting changes that the engine cannot update (R35).
     NetworkId = "net_";
     /// A volume of a project on a host.
     VolumeId = "vol_";
-    /// A file or secret that containers see.
+    /// A file or secret mounted into containers.
     FileId = "fil_";
     /// A firewall rule.
     RuleId = "fwr_";
-    /// A port or name that traffic comes in by.
+    /// An ingress port or hostname.
     RouteId = "rte_";
     /// A certificate.
     CertificateId = "crt_";
@@ -104,16 +104,16 @@ ids! {
     SessionId = "ses_";
 }
 
-/// 48 bits of time and 80 of chance in Crockford's base 32.
+/// Encodes a 48-bit timestamp and 80 random bits in Crockford's base 32.
 fn ulid(unix_ms: u64, random: [u8; 10]) -> String {
     const DIGITS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
     let mut number = u128::from(unix_ms & 0xFFFF_FFFF_FFFF) << 80;
-    for (place, byte) in random.iter().enumerate() {
-        number |= u128::from(*byte) << (72 - 8 * place);
+    for (position, byte) in random.iter().enumerate() {
+        number |= u128::from(*byte) << (72 - 8 * position);
     }
     let mut text = String::with_capacity(26);
-    for place in (0..26).rev() {
-        let digit = usize::try_from((number >> (5 * place)) & 31).unwrap_or_default();
+    for position in (0..26).rev() {
+        let digit = usize::try_from((number >> (5 * position)) & 31).unwrap_or_default();
         text.push(char::from(DIGITS[digit]));
     }
     text

@@ -1,13 +1,14 @@
-//! Asking a host where an image tag points. The host asks its engine, which has the registry's mirrors, CA and credentials.
+//! Resolves an image tag to a digest on a host. The host queries its engine, which has the registry's mirrors, CA and
+//! credentials.
 
 use serde::{Deserialize, Serialize};
 
 use crate::desired::is_sha256;
-use crate::trim::{Trim, line};
+use crate::trim::{Trim, sanitize_line};
 
 /// The feature in `hello` of a host that answers `image_check`.
 pub const FEATURE: &str = "image_check";
-/// Longest image name or error, in characters.
+/// Maximum length of an image name or error, in characters.
 const MAX_TEXT: usize = 1_000;
 
 /// Look a tag up in its registry, without pulling it.
@@ -17,22 +18,22 @@ pub struct ImageCheck {
     pub image: String,
 }
 
-/// The answer: a digest or an error.
+/// Response to `ImageCheck`: a digest or an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImageChecked {
-    /// The image that was asked about.
+    /// The requested image.
     pub image: String,
     /// The digest of its manifest or index.
     pub digest: Option<String>,
-    /// Why there is none.
+    /// Why the lookup failed.
     pub error: String,
 }
 
 impl Trim for ImageChecked {
     fn trim(&mut self) {
-        line(&mut self.image, MAX_TEXT);
-        line(&mut self.error, MAX_TEXT);
+        sanitize_line(&mut self.image, MAX_TEXT);
+        sanitize_line(&mut self.error, MAX_TEXT);
         self.digest.take_if(|it| !it.strip_prefix("sha256:").is_some_and(is_sha256));
     }
 }

@@ -90,7 +90,7 @@ pub struct StorageMount {
     pub read_only: bool,
 }
 
-/// A place on a host whose data outlives containers.
+/// Host storage whose data outlives containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Storage {

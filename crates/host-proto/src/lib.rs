@@ -1,11 +1,10 @@
-//! The host agent protocol without I/O: what a host and the control plane say to each other, the document that says
-//! what a host should run, and both ends of the connection as machines that never wait. Knows nothing of sockets,
-//! clocks, engines or of Muster's store; `host-agent` and `control-plane` carry the bytes and the time.
+//! The sans-I/O host agent protocol: the messages between a host and the control plane, the desired state document, and
+//! a state machine for each end of the connection. It has no dependency on sockets, clocks, engines or the store;
+//! `host-agent` and `control-plane` provide I/O and time.
 //!
-//! Reading order: [`id`], [`secret`], [`moment`], [`limits`]; [`desired`] (the document), [`report`] (what a host says
-//! about it), [`join`], [`message`] with [`frame`] (how they travel) and [`trim`] (how much of it is taken); then the
-//! machines: [`generation`] and [`version`] hold what both sides reckon alike, [`server`] is the control plane's end,
-//! [`agent`] the host's.
+//! Reading order: `id`, `secret`, `moment` and `limits`; `desired` (the document), `report` (host status), `join`,
+//! `message`, `frame` (framing) and `trim` (size limits). `generation` and `version` hold logic shared by both state
+//! machines: `server` for the control plane and `agent` for the host.
 
 pub mod agent;
 pub mod canary;
@@ -34,7 +33,7 @@ pub mod version;
 
 pub use desired::DesiredState;
 pub use frame::{DecodeError, Frame};
-pub use generation::Mark;
+pub use generation::StateVersion;
 pub use message::{ToAgent, ToServer};
 pub use moment::Moment;
 pub use secret::Secret;

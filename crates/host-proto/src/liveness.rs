@@ -1,87 +1,94 @@
-//! Whether the other side is there (CONNECT-5) and whether it still works (R18). Two layers: any frame keeps the path
-//! alive, while a JSON `ping` is answered by the task that does the work.
+//! Detects a dead connection (CONNECT-5) and a stalled peer (R18). Any frame shows that the connection is alive,
+//! whereas a JSON `ping` must be answered by the peer's worker task.
 
 use std::time::Duration;
 
 use crate::message::{Intervals, Ping};
 use crate::moment::Moment;
 
-/// So many unanswered pings in a row, while frames flow, mean that the other side's work stands still (R18).
-const UNANSWERED: u32 = 3;
+/// The peer counts as stalled after this many consecutive unanswered pings while other frames still arrive (R18).
+const MAX_UNANSWERED_PINGS: u32 = 3;
 
-/// What is due.
+/// The action that is due.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Due {
+pub(crate) enum LivenessAction {
     Nothing,
     /// Ping on both layers.
     Ping(Ping),
-    /// Nothing was heard for too long.
+    /// The idle timeout expired.
     Dead,
 }
 
-/// Watches one connection.
+/// Liveness state of one connection.
 #[derive(Debug)]
 pub(crate) struct Liveness {
-    every: Duration,
-    dead: Duration,
-    heard: Moment,
-    ping_at: Moment,
+    ping_interval: Duration,
+    idle_timeout: Duration,
+    last_received: Moment,
+    next_ping_at: Moment,
     seq: u64,
-    /// Pings since the last answer.
+    /// Pings sent since the last pong.
     unanswered: u32,
 }
 
 impl Liveness {
     pub(crate) fn new(now: Moment, intervals: &Intervals) -> Self {
-        let (every, dead) = bounded(intervals);
-        Self { every, dead, heard: now, ping_at: now + every, seq: 0, unanswered: 0 }
+        let (ping_interval, idle_timeout) = clamp_intervals(intervals);
+        Self {
+            ping_interval,
+            idle_timeout,
+            last_received: now,
+            next_ping_at: now + ping_interval,
+            seq: 0,
+            unanswered: 0,
+        }
     }
 
-    /// The server tuned the intervals.
-    pub(crate) fn tune(&mut self, now: Moment, intervals: &Intervals) {
-        (self.every, self.dead) = bounded(intervals);
-        self.ping_at = now + self.every;
+    /// Applies the intervals that the server sent.
+    pub(crate) fn set_intervals(&mut self, now: Moment, intervals: &Intervals) {
+        (self.ping_interval, self.idle_timeout) = clamp_intervals(intervals);
+        self.next_ping_at = now + self.ping_interval;
     }
 
-    pub(crate) fn heard(&mut self, now: Moment) {
-        self.heard = now;
+    pub(crate) fn record_activity(&mut self, now: Moment) {
+        self.last_received = now;
     }
 
     pub(crate) fn deadline(&self) -> Moment {
-        self.ping_at.min(self.heard + self.dead)
+        self.next_ping_at.min(self.last_received + self.idle_timeout)
     }
 
-    pub(crate) fn due(&mut self, now: Moment) -> Due {
-        if now.since(self.heard) >= self.dead {
-            return Due::Dead;
+    pub(crate) fn poll_action(&mut self, now: Moment) -> LivenessAction {
+        if now.since(self.last_received) >= self.idle_timeout {
+            return LivenessAction::Dead;
         }
-        if now < self.ping_at {
-            return Due::Nothing;
+        if now < self.next_ping_at {
+            return LivenessAction::Nothing;
         }
-        self.ping_at = now + self.every;
-        Due::Ping(self.ping(now))
+        self.next_ping_at = now + self.ping_interval;
+        LivenessAction::Ping(self.ping(now))
     }
 
-    /// A ping out of turn.
+    /// Creates a ping regardless of the schedule.
     pub(crate) fn ping(&mut self, now: Moment) -> Ping {
         self.seq += 1;
         self.unanswered = self.unanswered.saturating_add(1);
         Ping { seq: self.seq, t_us: now.0.saturating_mul(1000) }
     }
 
-    pub(crate) fn answered(&mut self) {
+    pub(crate) fn record_pong(&mut self) {
         self.unanswered = 0;
     }
 
-    /// Whether the work of the other side stands still. The ping under way does not count against it.
+    /// Whether the peer is stalled. The ping in flight does not count.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.unanswered > UNANSWERED
+        self.unanswered > MAX_UNANSWERED_PINGS
     }
 }
 
-/// A server that says "every millisecond" or "never" is not obeyed to the letter.
-fn bounded(intervals: &Intervals) -> (Duration, Duration) {
-    let every = Duration::from_millis(intervals.ping_ms.clamp(100, 60_000));
-    let dead = Duration::from_millis(intervals.dead_ms.clamp(300, 600_000));
-    (every, dead.max(every * 2))
+/// Clamps the server's intervals to a sensible range.
+fn clamp_intervals(intervals: &Intervals) -> (Duration, Duration) {
+    let ping_interval = Duration::from_millis(intervals.ping_ms.clamp(100, 60_000));
+    let idle_timeout = Duration::from_millis(intervals.dead_ms.clamp(300, 600_000));
+    (ping_interval, idle_timeout.max(ping_interval * 2))
 }

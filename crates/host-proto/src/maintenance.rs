@@ -1,5 +1,5 @@
-//! The drain order and its answer (REQ-7). The desired state stops the replicas; the answer confirms it from the
-//! host's engine, so "drained" never rests on a stale report.
+//! The drain request and its response (REQ-7). The desired state stops the replicas; the response confirms it from the
+//! host's engine, so "drained" never relies on a stale report.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,31 +8,31 @@ use crate::report::ReplicaReport;
 
 /// The feature that an agent announces if it answers [`Maintenance`].
 pub const FEATURE: &str = "maintenance";
-/// The most replicas that a [`MaintenanceStatus`] lists.
+/// Maximum number of replicas in a `MaintenanceStatus`.
 pub const MAX_REMAINING: usize = 4096;
 
-/// A drain order.
+/// A drain request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Maintenance {
-    /// Repeated in the answer.
+    /// Echoed in the response.
     pub maintenance_id: u64,
     /// Replicas that keep running. All others leave the host or stop.
     pub keep: Vec<ReplicaId>,
 }
 
-/// How far a drain is.
+/// Drain progress.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MaintenanceStatus {
-    /// The order that this answers.
+    /// The id of the request.
     pub maintenance_id: u64,
     /// Replicas that should stop and still run; absent while the engine does not respond.
     pub remaining: Option<Vec<ReplicaId>>,
 }
 
 impl Maintenance {
-    /// The answer of a host that has these replicas.
+    /// Builds the response from the host's replica reports.
     pub fn status(&self, replicas: Option<&[ReplicaReport]>) -> MaintenanceStatus {
         let remains = |it: &&ReplicaReport| it.state.is_active() && !self.keep.contains(&it.replica_id);
         let remaining =

@@ -1,4 +1,4 @@
-//! The WireGuard mesh: what a desired state says besides its peers, and the health that a host reports.
+//! The WireGuard mesh: its settings in the desired state, and the health that a host reports.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -56,9 +56,7 @@ impl MeshStatus {
 /// The tunnel to one peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkStatus {
-    /// The peer.
     pub host_id: HostId,
-    /// What the probes say.
     pub state: LinkState,
     /// Where packets are sent.
     pub endpoint: Option<SocketAddr>,

@@ -1,4 +1,4 @@
-//! What the two sides say, as types: [`ToServer`] is what a host sends, [`ToAgent`] what the control plane sends.
+//! Protocol messages: `ToServer` from a host, `ToAgent` from the control plane.
 
 mod fault;
 mod ingress;
@@ -20,9 +20,9 @@ pub use metrics::{
 };
 pub use session::{
     AgentBuild, Disk, DockerFacts, Facts, Foreign, Goodbye, Hello, HelloAck, Identity, Intervals, Limits,
-    Ping, Pong, ProtocolVersion, TakenBlock, Taker, TokenRotate, TokenRotated, WireGuardFacts,
+    Ping, Pong, ProtocolVersion, SubnetUser, TokenRotate, TokenRotated, UsedSubnet, WireGuardFacts,
 };
-pub use state::{HostRemoved, LeftVolume, NetSelftest, ReplicaStatus, SectionResult, StateApplied};
+pub use state::{HostRemoved, NetSelftest, OrphanedVolume, ReplicaStatus, SectionResult, StateApplied};
 
 use crate::desired::DesiredState;
 use crate::frame::Body;
@@ -60,31 +60,31 @@ macro_rules! messages {
 }
 
 messages! {
-    /// What a host sends.
+    /// A message from a host.
     ToServer {
         /// The first message of a connection (CONNECT-3).
         Hello(Box<Hello>) = "hello",
-        /// Are you there?
+        /// Application-level ping.
         Ping(Ping) = "ping",
-        /// I am.
+        /// Response to `ping`.
         Pong(Pong) = "pong",
-        /// The connection ends on purpose.
+        /// Graceful disconnect.
         Goodbye(Goodbye) = "goodbye",
-        /// Something went wrong.
+        /// An error report.
         Error(ErrorMessage) = "error",
         /// The new token is on disk (TOKEN-3).
         TokenRotated(TokenRotated) = "token_rotated",
-        /// How a state was applied (STATE-2).
+        /// The result of applying a desired state (STATE-2).
         StateApplied(Box<StateApplied>) = "state_applied",
-        /// How replicas stand, when that changed.
+        /// Replica status changes.
         ReplicaStatus(ReplicaStatus) = "replica_status",
         /// The primary ingress host obtained a certificate (REQ-10).
         CertIssued(CertIssued) = "cert_issued",
-        /// It could not obtain one.
+        /// A certificate order failed.
         CertFailed(CertFailed) = "cert_failed",
         /// Which replicas the host's proxy uses.
         IngressStatus(IngressStatus) = "ingress_status",
-        /// How far a drain is (REQ-7).
+        /// Drain progress (REQ-7).
         MaintenanceStatus(MaintenanceStatus) = "maintenance_status",
         /// Output of a build (REQ-1).
         BuildLog(TaskLog) = "build_log",
@@ -94,15 +94,15 @@ messages! {
         JobLog(TaskLog) = "job_log",
         /// How a job ended.
         JobResult(TaskResult) = "job_result",
-        /// Lines that were asked for (REQ-3).
+        /// Response to `logs_query` (REQ-3).
         LogsResult(LogsResult) = "logs_result",
         /// Lines of a subscription (REQ-3).
         LogLines(LogLines) = "log_lines",
-        /// A subscription is over.
+        /// A subscription ended.
         LogsEnded(LogsEnded) = "logs_ended",
         /// Counters of the host and its replicas (REQ-8).
         Metrics(Box<Metrics>) = "metrics",
-        /// The host's own last lines (REQ-9).
+        /// Recent host agent log lines (REQ-9).
         HostLogsTail(HostLogsTail) = "host_logs_tail",
         /// The answer to `upgrade` (REQ-5).
         UpgradeStatus(UpgradeStatus) = "upgrade_status",
@@ -112,23 +112,23 @@ messages! {
 }
 
 messages! {
-    /// What the control plane sends.
+    /// A message from the control plane.
     ToAgent {
         /// The answer to `hello` (CONNECT-4).
         HelloAck(HelloAck) = "hello_ack",
-        /// Are you there?
+        /// Application-level ping.
         Ping(Ping) = "ping",
-        /// I am.
+        /// Response to `ping`.
         Pong(Pong) = "pong",
-        /// The connection ends on purpose.
+        /// Graceful disconnect.
         Goodbye(Goodbye) = "goodbye",
-        /// Something went wrong.
+        /// An error report.
         Error(ErrorMessage) = "error",
         /// A new host token (TOKEN-1).
         TokenRotate(TokenRotate) = "token_rotate",
-        /// What the host should run (STATE-1).
+        /// The host's desired state (STATE-1).
         DesiredState(Box<DesiredState>) = "desired_state",
-        /// A drain order (REQ-7).
+        /// A drain request (REQ-7).
         Maintenance(Maintenance) = "maintenance",
         /// Build an image (REQ-1).
         Build(Box<Build>) = "build",
@@ -140,15 +140,15 @@ messages! {
         JobCancel(TaskRef) = "job_cancel",
         /// The result of a build or job is stored.
         ResultAck(TaskRef) = "result_ack",
-        /// Give me lines (REQ-3).
+        /// Query replica logs (REQ-3).
         LogsQuery(LogsQuery) = "logs_query",
-        /// No more of them.
+        /// Cancel a log query.
         LogsCancel(LogsCancel) = "logs_cancel",
-        /// Follow the lines of replicas (REQ-3).
+        /// Follow replica logs (REQ-3).
         LogsSubscribe(LogsSubscribe) = "logs_subscribe",
-        /// So many batches were taken.
+        /// Acknowledge log batches.
         LogsAck(LogsAck) = "logs_ack",
-        /// Follow them no longer.
+        /// End a log subscription.
         LogsUnsubscribe(LogsUnsubscribe) = "logs_unsubscribe",
         /// Run a command in a replica (REQ-4).
         ExecOpen(Box<ExecOpen>) = "exec_open",

@@ -1,5 +1,5 @@
-//! Time as the machines see it: it comes in as an argument, counts milliseconds and has no origin of its own, so that
-//! no wall clock takes part in any decision (R8, R9).
+//! Monotonic time for the state machines. It is passed in as an argument, in milliseconds from an arbitrary origin, so
+//! no decision depends on the wall clock (R8, R9).
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 pub struct Moment(pub u64);
 
 impl Moment {
-    /// How long ago `earlier` was; zero when it lies ahead.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }

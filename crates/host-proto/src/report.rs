@@ -1,4 +1,4 @@
-//! What a host says about its replicas and about each item of a desired state.
+//! A host's reports on its replicas and on each item of a desired state.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,50 +8,43 @@ use serde::{Deserialize, Serialize};
 use crate::desired::Section;
 use crate::id::{ReleaseId, ReplicaId, ServiceId};
 
-/// What a host observed of one replica: every container with our labels has one, also when it does not run (CONNECT-3).
+/// The observed state of one replica. Every container with Muster's labels has one, even if stopped (CONNECT-3).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaReport {
-    /// Which.
     pub replica_id: ReplicaId,
-    /// Of which service.
     pub service_id: ServiceId,
-    /// In which release.
     pub release_id: ReleaseId,
-    /// The hash that the container was made from: what really runs (R27).
+    /// The spec hash that the container was created from, which identifies what actually runs (R27).
     pub spec_hash: String,
     /// The engine's id; absent while there is no container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub container_id: Option<String>,
-    /// What it does.
     pub state: ReplicaState,
-    /// Whether it works.
     #[serde(default)]
     pub health: HealthState,
-    /// When it was started, RFC 3339.
+    /// Start time, RFC 3339.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
-    /// How it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i64>,
-    /// Whether the kernel ended it for lack of memory.
     #[serde(default)]
     pub oom_killed: bool,
-    /// How often the engine started it again.
+    /// Number of restarts by the engine.
     #[serde(default)]
     pub restarts: u64,
     /// Its address on its first network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip: Option<IpAddr>,
-    /// The other addresses that it has, or takes when it starts.
+    /// Its other addresses, including those that it takes when it starts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_ips: Vec<IpAddr>,
     /// The image that it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_digest: Option<String>,
-    /// What went wrong last, in the engine's words.
+    /// The last error message from the engine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
-    /// What it printed last when it failed, at most ten lines.
+    /// Up to ten trailing log lines, if it failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub last_log_lines: Vec<String>,
     /// Why it was not started.
@@ -79,8 +72,8 @@ pub struct ResolvedImage {
 }
 
 impl ReplicaReport {
-    /// A report that says no more than this, as of a replica without a container.
-    pub fn of(ids: (ReplicaId, ServiceId, ReleaseId), spec_hash: &str, state: ReplicaState) -> Self {
+    /// Creates a minimal report, as for a replica without a container.
+    pub fn new(ids: (ReplicaId, ServiceId, ReleaseId), spec_hash: &str, state: ReplicaState) -> Self {
         let (replica_id, service_id, release_id) = ids;
         Self {
             replica_id,
@@ -107,120 +100,112 @@ impl ReplicaReport {
     }
 }
 
-/// What a container does.
+/// Lifecycle state of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaState {
-    /// Its image is fetched, or it is made.
+    /// Its image is being pulled or its container created.
     Creating,
-    /// It waits for something, `held_reason` says what.
+    /// Waiting; see `held_reason`.
     Held,
-    /// It runs and is not known to be healthy yet.
+    /// Running, but not yet healthy.
     Starting,
-    /// It runs; healthy, or nothing is asked.
+    /// Running, and either healthy or without a health check.
     Running,
-    /// It runs and its check fails.
+    /// Running with a failing health check.
     Unhealthy,
-    /// The engine starts it again and again.
+    /// In a restart loop.
     Restarting,
-    /// It ended.
     Exited,
-    /// It cannot be made, started or removed; `last_error` says why.
+    /// It cannot be created, started or removed; see `last_error`.
     Failed,
     /// It cannot be stopped.
     Stuck,
-    /// It is being removed.
     Removing,
-    /// It is gone.
     Removed,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// What a check says.
+/// Health check status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HealthState {
-    /// Nothing is asked.
+    /// No health check.
     #[default]
     None,
-    /// Not known yet.
+    /// No result yet.
     Starting,
-    /// It works.
     Healthy,
-    /// It does not.
     Unhealthy,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// How a whole state was applied (STATE-2).
+/// Overall result of applying a state (STATE-2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// All of it.
+    /// Fully applied.
     Applied,
-    /// Some items failed or wait; the others are done (STATE-10).
+    /// Some items failed or are waiting; the rest are applied (STATE-10).
     Partial,
-    /// Nothing could be done: the engine does not answer.
+    /// Nothing was applied because the engine does not respond.
     Failed,
-    /// Nothing was done on purpose.
+    /// The host refused the state.
     Refused,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// Why a host did nothing, or less than it was asked.
+/// Why a host refused all or part of a state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RefusedReason {
     /// The generation is not higher than what was applied in this epoch (STATE-6).
     StaleGeneration,
-    /// More would have been removed than the state allows (R33); what is added was added.
+    /// The state would remove more than it allows (R33). Additions were still applied.
     RefusedRemovals,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// How one item of a state was applied. Only those that did not simply succeed are told.
+/// The result for one item of a state. Only unsuccessful items are reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemResult {
-    /// In which section.
     pub section: Section,
     /// Its identifier in the state.
     pub id: String,
-    /// What a person calls it: `network shop/back`, `port 8080/tcp`.
+    /// Display name, such as `network shop/back` or `port 8080/tcp`.
     pub name: String,
-    /// How it stands.
     pub state: ItemState,
-    /// Why, in the words of the engine or kernel.
+    /// Error message from the engine or kernel.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// How often it was tried.
+    /// Number of attempts so far.
     #[serde(default)]
     pub attempts: u32,
-    /// When it is tried again, in milliseconds from now.
+    /// Delay until the next attempt, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_in_ms: Option<u64>,
 }
 
-/// How an item stands.
+/// Status of an item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ItemState {
-    /// As it should be.
     Applied,
     /// Waits for another item, or for a fresh state.
     Held,
-    /// Failed; is tried again.
+    /// Failed and will be retried.
     Failed,
-    /// Will not be done: a foreign object stands in the way, or this version cannot.
+    /// Will not be applied: it conflicts with a foreign object, or this version does not support it.
     Refused,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }

@@ -1,4 +1,4 @@
-//! A text that must not be seen: it travels, and never prints.
+//! A secret string that is serialized but never printed.
 
 use std::fmt;
 
@@ -11,12 +11,11 @@ use zeroize::Zeroize;
 pub struct Secret(String);
 
 impl Secret {
-    /// Wraps a text.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself, for the one place that needs it.
+    /// Returns the plaintext.
     pub fn expose(&self) -> &str {
         &self.0
     }

@@ -1,6 +1,5 @@
-//! The control plane's side. [`Session`] is one connection of one host as a machine that never waits; [`admission`]
-//! decides whether a machine that says hello is the host that it says it is, and [`join`] whether a machine becomes one.
-//! Neither reads a clock or a store: the caller carries bytes, time and what is kept.
+//! The control plane's side of the protocol. `Session` is the sans-I/O state machine for one connection, `admission`
+//! verifies the identity in a `hello`, and `join` decides join requests. The caller provides I/O, time and stored data.
 
 pub mod admission;
 mod input;
@@ -14,9 +13,9 @@ pub mod ratchet;
 mod rotation;
 mod session;
 
-pub use admission::{Admission, Alert, Known, Newcomer, Refusal, Verdict};
-pub use input::{Input, Welcome};
+pub use admission::{Admission, Alert, Claimant, EnrolledIdentity, Refusal, Verdict};
+pub use input::{Input, SessionParams};
 pub use output::{Output, Plan};
-pub use pace::Pace;
+pub use pace::HostRateLimiter;
 pub use ratchet::Ratchet;
 pub use session::{Session, Settings};

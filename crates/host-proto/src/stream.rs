@@ -18,21 +18,19 @@ use crate::secret::Secret;
 
 /// The feature that a host announces if it serves streams.
 pub const FEATURE: &str = "streams";
-/// The most unacknowledged bytes of a stream in each direction.
+/// Maximum unacknowledged bytes per stream and direction.
 pub const WINDOW: u64 = 1 << 20;
-/// The most payload bytes in one frame.
+/// Maximum payload bytes per frame.
 pub const MAX_DATA: usize = 16 << 10;
-/// The bytes before a frame's payload.
+/// Frame header size in bytes.
 pub const HEADER: usize = 5;
-/// The most streams on one connection.
+/// Maximum number of streams per connection.
 pub const MAX_STREAMS: usize = 64;
 
 /// The size of a terminal, in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TerminalSize {
-    /// Width.
     pub cols: u16,
-    /// Height.
     pub rows: u16,
 }
 
@@ -41,7 +39,6 @@ pub struct TerminalSize {
 pub struct ExecOpen {
     /// Higher than every earlier one on this connection.
     pub stream_id: u32,
-    /// Where.
     pub replica_id: ReplicaId,
     /// The program and its arguments; a shell if empty.
     pub command: Vec<String>,
@@ -64,7 +61,6 @@ pub struct ExecOpen {
 pub struct TcpOpen {
     /// Higher than every earlier one on this connection.
     pub stream_id: u32,
-    /// Where.
     pub replica_id: ReplicaId,
     /// The port in the container.
     pub port: u16,

@@ -1,57 +1,58 @@
-//! What follows a frame that is no message: an answer, a shrug, or, after three in a row, the end of the connection.
+//! Handles invalid frames: respond with an error, ignore them, or close the connection after three in a row.
 
 use crate::frame::DecodeError;
 use crate::message::{CloseCode, ErrorCode, ErrorMessage};
 
-/// So many bad messages in a row end the connection.
-const MAX_IN_A_ROW: u32 = 3;
+/// Number of consecutive invalid messages that closes the connection.
+const MAX_CONSECUTIVE: u32 = 3;
 
-/// What to do about a bad frame.
+/// How to handle an invalid frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Sentence {
-    /// Nothing: a type of a later version that wants no answer.
+pub(crate) enum StrikeAction {
+    /// Ignore it: a type from a newer version that expects no response.
     Drop,
-    /// Say so.
-    Answer { re: Option<String>, error: ErrorMessage },
-    /// Say so and close.
+    /// Respond with an error.
+    Respond { re: Option<String>, error: ErrorMessage },
+    /// Send an error and close.
     Close { code: CloseCode, error: ErrorMessage },
 }
 
-/// Bad messages since the last good one.
+/// Counts invalid messages since the last valid one.
 #[derive(Debug, Default)]
 pub(crate) struct Strikes {
-    in_a_row: u32,
+    consecutive: u32,
 }
 
 impl Strikes {
-    pub(crate) fn good(&mut self) {
-        self.in_a_row = 0;
+    pub(crate) fn reset(&mut self) {
+        self.consecutive = 0;
     }
 
-    /// Judges a frame that could not be read.
-    pub(crate) fn judge(&mut self, fault: &DecodeError) -> Sentence {
-        let text = fault.to_string();
-        match fault {
-            DecodeError::TooLarge => {
-                Sentence::Close { code: CloseCode::TooLarge, error: fatal(ErrorCode::MessageTooLarge, text) }
-            }
-            // An unknown type is no fault: the other side is newer.
-            DecodeError::UnknownType { id: None, .. } => Sentence::Drop,
+    /// Handles a frame that could not be decoded.
+    pub(crate) fn handle_decode_error(&mut self, decode_error: &DecodeError) -> StrikeAction {
+        let text = decode_error.to_string();
+        match decode_error {
+            DecodeError::TooLarge => StrikeAction::Close {
+                code: CloseCode::TooLarge,
+                error: fatal(ErrorCode::MessageTooLarge, text),
+            },
+            // An unknown type is not a violation: the peer is newer.
+            DecodeError::UnknownType { id: None, .. } => StrikeAction::Drop,
             DecodeError::UnknownType { id: re, .. } => {
-                Sentence::Answer { re: re.clone(), error: mild(ErrorCode::UnsupportedType, text) }
+                StrikeAction::Respond { re: re.clone(), error: non_fatal(ErrorCode::UnsupportedType, text) }
             }
-            DecodeError::BadData { id: re, .. } => self.bad(re.clone(), text),
-            DecodeError::Malformed { .. } => self.bad(None, text),
+            DecodeError::BadData { id: re, .. } => self.record_violation(re.clone(), text),
+            DecodeError::Malformed { .. } => self.record_violation(None, text),
         }
     }
 
-    /// A message that can be read and does not belong here.
-    pub(crate) fn bad(&mut self, re: Option<String>, text: String) -> Sentence {
-        self.in_a_row += 1;
-        if self.in_a_row >= MAX_IN_A_ROW {
-            Sentence::Close { code: CloseCode::BadMessage, error: fatal(ErrorCode::BadMessage, text) }
+    /// Counts an invalid or unexpected message.
+    pub(crate) fn record_violation(&mut self, re: Option<String>, text: String) -> StrikeAction {
+        self.consecutive += 1;
+        if self.consecutive >= MAX_CONSECUTIVE {
+            StrikeAction::Close { code: CloseCode::BadMessage, error: fatal(ErrorCode::BadMessage, text) }
         } else {
-            Sentence::Answer { re, error: mild(ErrorCode::BadMessage, text) }
+            StrikeAction::Respond { re, error: non_fatal(ErrorCode::BadMessage, text) }
         }
     }
 }
@@ -60,6 +61,6 @@ pub(crate) fn fatal(code: ErrorCode, message: impl Into<String>) -> ErrorMessage
     ErrorMessage { code, message: message.into(), fatal: true, retry_after_ms: None }
 }
 
-pub(crate) fn mild(code: ErrorCode, message: impl Into<String>) -> ErrorMessage {
+pub(crate) fn non_fatal(code: ErrorCode, message: impl Into<String>) -> ErrorMessage {
     ErrorMessage { code, message: message.into(), fatal: false, retry_after_ms: None }
 }

@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::desired::RegistryAuth;
 use crate::id::{ReplicaId, TaskId};
-use crate::limits::{NAME, TEXT};
+use crate::limits::{MAX_NAME_CHARS, MAX_TEXT_CHARS};
 use crate::secret::Secret;
-use crate::trim::{Trim, line};
+use crate::trim::{Trim, sanitize_line};
 
 /// The feature of agents that run builds.
 pub const BUILDS: &str = "builds";
@@ -22,9 +22,9 @@ pub const BUILDS: &str = "builds";
 pub const JOBS: &str = "jobs";
 /// In an image name, the registry of the server that the host is connected to.
 pub const BUILT_IN_REGISTRY: &str = "muster.internal";
-/// The most log bytes of a task. Of a longer log, the start and the end are kept.
+/// Maximum log size of a task, in bytes. A longer log keeps its start and end.
 pub const MAX_LOG: u64 = 8 << 20;
-/// The most log bytes in one message.
+/// Maximum log bytes per message.
 pub const MAX_LOG_CHUNK: usize = 128 << 10;
 /// How long the server waits for the result of a host that is offline (REQ-1). Agents keep results longer.
 pub const RESULT_WAIT: Duration = Duration::from_hours(1);
@@ -32,14 +32,12 @@ pub const RESULT_WAIT: Duration = Duration::from_hours(1);
 /// Build an image and push it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Build {
-    /// Which build.
     pub id: TaskId,
-    /// How many log bytes the server has.
+    /// Number of log bytes that the server already has.
     #[serde(default)]
     pub log_offset: u64,
-    /// How long it may take.
+    /// Timeout for the build.
     pub timeout_ms: u64,
-    /// What to build.
     pub recipe: Recipe,
     /// Build secrets by id, in base64.
     #[serde(default)]
@@ -115,14 +113,12 @@ pub fn is_remote(context: &str) -> bool {
 /// Run a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
-    /// Which run.
     pub id: TaskId,
-    /// How many log bytes the server has.
+    /// Number of log bytes that the server already has.
     #[serde(default)]
     pub log_offset: u64,
-    /// How long it may take.
+    /// Timeout for the run.
     pub timeout_ms: u64,
-    /// What to do.
     #[serde(flatten)]
     pub work: Work,
 }
@@ -153,7 +149,7 @@ pub enum Work {
         /// In order.
         items: Vec<backup::RestoreItem>,
     },
-    /// A later version's kind: it fails.
+    /// A kind from a newer version. The job fails.
     #[serde(other)]
     Unknown,
 }
@@ -161,14 +157,12 @@ pub enum Work {
 /// Names a task, in `build_cancel`, `job_cancel` and `result_ack`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskRef {
-    /// Which task.
     pub id: TaskId,
 }
 
 /// A piece of a task's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskLog {
-    /// Which task.
     pub id: TaskId,
     /// The position of `text` in the log, in bytes.
     pub offset: u64,
@@ -179,11 +173,9 @@ pub struct TaskLog {
 /// How a task ended. It follows the whole log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskResult {
-    /// Which task.
     pub id: TaskId,
     /// The length of the log, in bytes.
     pub log_size: u64,
-    /// The outcome.
     #[serde(flatten)]
     pub outcome: Outcome,
 }
@@ -223,7 +215,6 @@ impl Outcome {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
-    /// It worked.
     #[default]
     Succeeded,
     /// An operator cancelled it.
@@ -234,7 +225,7 @@ pub enum Status {
     Lost,
     /// A scheduled run did not start, by its overlap or catch-up policy.
     Skipped,
-    /// It failed. A later version's status counts as this.
+    /// It failed. Also used for a status from a newer version.
     #[serde(other)]
     Failed,
 }
@@ -261,8 +252,8 @@ impl Trim for TaskLog {
 
 impl Trim for TaskResult {
     fn trim(&mut self) {
-        self.outcome.error.iter_mut().for_each(|it| line(it, TEXT));
-        self.outcome.digest.iter_mut().for_each(|it| line(it, NAME));
+        self.outcome.error.iter_mut().for_each(|it| sanitize_line(it, MAX_TEXT_CHARS));
+        self.outcome.digest.iter_mut().for_each(|it| sanitize_line(it, MAX_NAME_CHARS));
     }
 }
 

@@ -1,9 +1,10 @@
-//! What a host says, cut to the bounds of [`crate::limits`]: the server trusts a host to be itself and not to be sane. The
-//! session does it with every message as soon as it is read, so nothing that keeps, stores or shows what a host says has
-//! bounds of its own to remember. Texts end in an ellipsis where they were cut, lists just end; figures that contradict
-//! each other are brought together. What cannot be seen, and what a terminal would obey, becomes a space or �.
+//! Truncates and sanitizes host messages to the bounds in `limits`. The server authenticates a host but does not trust
+//! its data. The session trims every message on receipt, so code that caches, stores or displays it needs no bounds of
+//! its own. Truncated strings end in an ellipsis, lists are cut silently, and inconsistent metrics are clamped.
+//! Invisible and terminal control characters become a space or �.
 //!
-//! One list is not cut: a replica that is not in a hello is taken as gone, so the session refuses a hello with too many.
+//! The replica list of a `hello` is not truncated, because a missing replica counts as removed. The session rejects a
+//! `hello` with too many instead.
 
 mod connection;
 mod inventory;
@@ -13,9 +14,9 @@ mod states;
 
 use crate::message::ToServer;
 
-/// Something that a host says.
+/// Untrusted data from a host.
 pub trait Trim {
-    /// Cuts it to what a host may say.
+    /// Truncates and sanitizes the value to the protocol limits.
     fn trim(&mut self);
 }
 
@@ -32,9 +33,10 @@ impl Trim for ToServer {
             Self::CertIssued(_) => {}
             Self::CertFailed(failed) => failed.trim(),
             Self::IngressStatus(status) => status.trim(),
-            Self::MaintenanceStatus(status) => {
-                status.remaining.iter_mut().for_each(|it| shorten(it, crate::maintenance::MAX_REMAINING))
-            }
+            Self::MaintenanceStatus(status) => status
+                .remaining
+                .iter_mut()
+                .for_each(|it| truncate_list(it, crate::maintenance::MAX_REMAINING)),
             Self::BuildLog(log) | Self::JobLog(log) => log.trim(),
             Self::BuildResult(result) | Self::JobResult(result) => result.trim(),
             Self::LogsResult(result) => result.trim(),
@@ -43,7 +45,6 @@ impl Trim for ToServer {
             Self::Metrics(metrics) => metrics.trim(),
             Self::HostLogsTail(tail) => tail.trim(),
             Self::ImageChecked(checked) => checked.trim(),
-            // Numbers only.
             Self::UpgradeStatus(status) => status.trim(),
             Self::Ping(_) | Self::Pong(_) => {}
         }
@@ -58,53 +59,53 @@ impl<T: Trim> Trim for Option<T> {
     }
 }
 
-/// A text of at most so many characters in one line: nothing in it moves a cursor, colours a terminal, begins a line of a
-/// log or turns text around.
-pub fn line(text: &mut String, most: usize) {
-    cut(text, most);
-    if text.chars().any(is_harmful) {
-        *text = text.chars().map(|c| if c.is_whitespace() { ' ' } else { seen(c) }).collect();
+/// Limits `text` to one line of at most `max` characters, without characters that could control a terminal, forge a log
+/// line or reverse the text direction.
+pub fn sanitize_line(text: &mut String, max: usize) {
+    truncate_text(text, max);
+    if text.chars().any(is_unsafe_char) {
+        *text = text.chars().map(|c| if c.is_whitespace() { ' ' } else { printable(c) }).collect();
     }
 }
 
-/// The same of a text that may be there.
-fn maybe(text: &mut Option<String>, most: usize) {
+/// Like `sanitize_line`, for an optional string.
+fn sanitize_optional(text: &mut Option<String>, max: usize) {
     if let Some(text) = text {
-        line(text, most);
+        sanitize_line(text, max);
     }
 }
 
-/// The first items of a list, each of them trimmed.
-fn list<T: Trim>(items: &mut Vec<T>, most: usize) {
-    shorten(items, most);
+/// Truncates a list and trims each remaining item.
+fn trim_list<T: Trim>(items: &mut Vec<T>, max: usize) {
+    truncate_list(items, max);
     items.iter_mut().for_each(Trim::trim);
 }
 
-/// The first items of a list. The room of the others is given back.
-fn shorten<T>(items: &mut Vec<T>, most: usize) {
-    if items.len() > most {
-        items.truncate(most);
+/// Truncates a list and releases the spare capacity.
+fn truncate_list<T>(items: &mut Vec<T>, max: usize) {
+    if items.len() > max {
+        items.truncate(max);
         items.shrink_to_fit();
     }
 }
 
-/// A text of at most so many characters, which ends in an ellipsis where it was cut.
-fn cut(text: &mut String, most: usize) {
-    // A text of so few bytes has no more characters.
-    if text.len() <= most || text.chars().nth(most).is_none() {
+/// Limits `text` to `max` characters, ending in an ellipsis if it was truncated.
+fn truncate_text(text: &mut String, max: usize) {
+    // A string has no more characters than bytes.
+    if text.len() <= max || text.chars().nth(max).is_none() {
         return;
     }
-    let end = text.char_indices().nth(most.saturating_sub(1)).map_or(0, |(place, _)| place);
+    let end = text.char_indices().nth(max.saturating_sub(1)).map_or(0, |(index, _)| index);
     text.truncate(end);
     text.push('…');
     text.shrink_to_fit();
 }
 
-fn seen(c: char) -> char {
-    if is_harmful(c) { '\u{fffd}' } else { c }
+fn printable(c: char) -> char {
+    if is_unsafe_char(c) { '\u{fffd}' } else { c }
 }
 
-fn is_harmful(c: char) -> bool {
+fn is_unsafe_char(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}')
 }
 
@@ -113,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_cut_between_characters_and_says_so() {
+    fn truncates_at_a_character_boundary_with_an_ellipsis() {
         let cases = [
             ("", ""),
             ("four", "four"),
@@ -122,19 +123,19 @@ mod tests {
             ("äöüßx", "äöü…"),
             ("😀😀😀😀😀", "😀😀😀…"),
         ];
-        for (given, wanted) in cases {
-            let mut text = given.to_owned();
-            line(&mut text, 4);
-            assert_eq!(text, wanted);
-            line(&mut text, 4);
-            assert_eq!(text, wanted, "a text that was cut stays as it is");
+        for (input, expected) in cases {
+            let mut text = input.to_owned();
+            sanitize_line(&mut text, 4);
+            assert_eq!(text, expected);
+            sanitize_line(&mut text, 4);
+            assert_eq!(text, expected, "a text that was cut stays as it is");
         }
     }
 
     #[test]
-    fn a_text_is_one_line_that_a_terminal_does_not_obey() {
+    fn replaces_line_breaks_and_control_characters() {
         let mut text = "a\u{1b}[31mb\r\nc\td\u{202e}e\u{2028}f\u{9b}1m é".to_owned();
-        line(&mut text, 100);
+        sanitize_line(&mut text, 100);
         assert_eq!(text, "a\u{fffd}[31mb  c d\u{fffd}e f\u{fffd}1m é");
     }
 }

@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{TEXT, WORD};
-use crate::trim::{Trim, line};
+use crate::limits::{MAX_SHORT_TEXT_CHARS, MAX_TEXT_CHARS};
+use crate::trim::{Trim, sanitize_line};
 
 /// The feature that a host announces if it can upgrade itself.
 pub const FEATURE: &str = "upgrade";
 /// Where a host downloads a binary: this, a slash and the SHA-256.
 pub const DOWNLOAD_PATH: &str = "/api/agent/v1/upgrades";
-/// The largest agent binary, in bytes.
+/// Maximum size of an agent binary, in bytes.
 pub const MAX_BINARY: u64 = 1 << 30;
 
 /// Replace the agent's binary. The keys that may sign it are the host's own setting.
@@ -30,9 +30,8 @@ pub struct Upgrade {
 /// The answer to [`Upgrade`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeStatus {
-    /// Which attempt.
     pub upgrade_id: String,
-    /// How far it is.
+    /// Progress of the attempt.
     pub phase: UpgradePhase,
     /// The version of the new binary, once it is verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -42,7 +41,7 @@ pub struct UpgradeStatus {
     pub error: Option<String>,
 }
 
-/// How far a host's upgrade is.
+/// Progress of a host's upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UpgradePhase {
@@ -69,9 +68,9 @@ impl UpgradePhase {
 
 impl Trim for UpgradeStatus {
     fn trim(&mut self) {
-        line(&mut self.upgrade_id, WORD);
-        self.version.iter_mut().for_each(|it| line(it, WORD));
-        self.error.iter_mut().for_each(|it| line(it, TEXT));
+        sanitize_line(&mut self.upgrade_id, MAX_SHORT_TEXT_CHARS);
+        self.version.iter_mut().for_each(|it| sanitize_line(it, MAX_SHORT_TEXT_CHARS));
+        self.error.iter_mut().for_each(|it| sanitize_line(it, MAX_TEXT_CHARS));
     }
 }
 

@@ -1,19 +1,19 @@
-//! What two sides of different age agree on: the smaller minor version and the features that both have.
+//! Version and feature negotiation: the lower minor version and the features that both sides support.
 
 use crate::message::ProtocolVersion;
 
-/// So many minor versions before its own does a server still speak.
-pub const OLDER_MINORS: u16 = 2;
+/// Number of older minor versions that a server still supports.
+pub const SUPPORTED_OLDER_MINORS: u16 = 2;
 
-/// The version that both speak; `None` when there is none. A newer agent talks down to an older server, since minors
-/// only add.
+/// Returns the common version, or `None` if there is none. A newer agent falls back to the server's version, since
+/// minor versions are additive.
 pub fn negotiate(own: ProtocolVersion, theirs: ProtocolVersion) -> Option<ProtocolVersion> {
-    let oldest = own.minor.saturating_sub(OLDER_MINORS);
+    let oldest = own.minor.saturating_sub(SUPPORTED_OLDER_MINORS);
     let common = own.major == theirs.major && theirs.minor >= oldest;
     common.then(|| ProtocolVersion { major: own.major, minor: own.minor.min(theirs.minor) })
 }
 
-/// The features that both have, in the order of `own`.
+/// Returns the features that both sides support, in the order of `own`.
 pub fn common_features(own: &[String], theirs: &[String]) -> Vec<String> {
     own.iter().filter(|feature| theirs.contains(feature)).cloned().collect()
 }
@@ -27,7 +27,7 @@ mod tests {
     }
 
     #[test]
-    fn the_two_minors_before_the_own_are_spoken_and_newer_ones_are_talked_down() {
+    fn accepts_two_older_minors_and_downgrades_newer_ones() {
         let own = version(1, 5);
         assert_eq!(negotiate(own, version(1, 2)), None);
         assert_eq!(negotiate(own, version(1, 3)), Some(version(1, 3)));
@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn features_are_those_of_both() {
+    fn common_features_are_the_intersection() {
         let texts = |list: &[&str]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
         assert_eq!(
             common_features(&texts(&["logs", "nft"]), &texts(&["nft", "tcp", "logs"])),

@@ -1,5 +1,4 @@
-//! Messages as they travel: what is written is read again, what is unknown is told apart from what is broken, and a
-//! later version's fields and words do no harm.
+//! Frame encoding: round trips, unknown versus malformed messages, and forward compatibility.
 
 use host_proto::desired::{Mode, Section};
 use host_proto::frame::{DecodeError, Frame};
@@ -7,21 +6,21 @@ use host_proto::message::{Ping, TokenRotate};
 use host_proto::{DesiredState, Secret, ToAgent, ToServer};
 
 #[test]
-fn req_11_a_message_longer_than_the_limit_is_not_read() {
+fn req_11_rejects_oversized_message() {
     let long = format!("{{\"type\":\"ping\",\"data\":\"{}\"}}", "x".repeat(16 * 1024 * 1024));
     assert_eq!(Frame::<ToServer>::decode(&long), Err(DecodeError::TooLarge));
 }
 
 #[test]
-fn what_is_written_is_read_again() {
-    let frame = Frame::asking("msg_1", ToAgent::Ping(Ping { seq: 7, t_us: 9 }));
+fn frame_round_trips() {
+    let frame = Frame::request("msg_1", ToAgent::Ping(Ping { seq: 7, t_us: 9 }));
     let text = frame.encode().unwrap();
     assert_eq!(text, r#"{"type":"ping","id":"msg_1","data":{"seq":7,"t_us":9}}"#);
     assert_eq!(Frame::<ToAgent>::decode(&text), Ok(frame));
 }
 
 #[test]
-fn state_1_a_later_versions_fields_are_ignored_and_its_words_are_unknown() {
+fn state_1_ignores_unknown_fields_and_enum_values() {
     let text = r#"{"type":"desired_state","later":1,"data":{"epoch":"e","generation":4,"mode":"hibernating",
         "weather":{"sun":true},"networks":[]}}"#;
     let Ok(Frame { body: ToAgent::DesiredState(state), .. }) = Frame::<ToAgent>::decode(text) else {
@@ -31,7 +30,7 @@ fn state_1_a_later_versions_fields_are_ignored_and_its_words_are_unknown() {
 }
 
 #[test]
-fn an_unknown_type_can_be_answered_and_a_broken_one_says_where() {
+fn distinguishes_unknown_types_from_malformed_frames() {
     let unknown = Frame::<ToServer>::decode(r#"{"type":"teleport","id":"m1","data":{"to":"moon"}}"#);
     assert_eq!(unknown, Err(DecodeError::UnknownType { kind: "teleport".into(), id: Some("m1".into()) }));
     let Err(DecodeError::BadData { kind, id, .. }) =
@@ -46,17 +45,17 @@ fn an_unknown_type_can_be_answered_and_a_broken_one_says_where() {
 }
 
 #[test]
-fn a_secret_travels_and_does_not_print() {
+fn secret_is_serialized_but_never_printed() {
     let rotate =
         ToAgent::TokenRotate(TokenRotate { host_token: Secret::new("mst_host_x"), grace_ms: 600_000 });
-    assert!(Frame::plain(rotate.clone()).encode().unwrap().contains("mst_host_x"));
+    assert!(Frame::notification(rotate.clone()).encode().unwrap().contains("mst_host_x"));
     assert!(!format!("{rotate:?}").contains("mst_host_x"));
     let wrong = Frame::<ToAgent>::decode(r#"{"type":"token_rotate","data":{"host_token":["hunter2"]}}"#);
     assert!(!wrong.unwrap_err().to_string().contains("hunter2"));
 }
 
 #[test]
-fn a_sections_hash_changes_with_the_section_alone() {
+fn section_hash_depends_only_on_its_section() {
     let mut state = DesiredState::empty("e", 1);
     let before = state.compute_hashes().unwrap();
     state.dns.ttl_s = 3;

@@ -1,5 +1,5 @@
-//! Conversations of version 1.0, as they were: every later version must read them without losing a field, and hold its end
-//! of them without an error. The files are never changed; a version that says more gets files of its own.
+//! Recorded sessions of protocol 1.0. Every later version must decode them without losing a field and replay either
+//! side without an error. The files never change; a newer version adds its own.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 #![allow(clippy::disallowed_methods, reason = "the transcripts are files")]
@@ -10,8 +10,8 @@ use std::time::Duration;
 use host_proto::agent::{self, Event};
 use host_proto::frame::Body;
 use host_proto::message::{Hello, Pong};
-use host_proto::server::{self, Welcome};
-use host_proto::{DesiredState, Frame, Mark, Moment, Secret, ToAgent, ToServer};
+use host_proto::server::{self, SessionParams};
+use host_proto::{DesiredState, Frame, Moment, Secret, StateVersion, ToAgent, ToServer};
 use serde_json::Value;
 
 struct Line {
@@ -39,70 +39,72 @@ fn transcripts() -> Vec<(String, Vec<Line>)> {
     files.into_iter().map(read).collect()
 }
 
-/// Whether everything of `old` stands in `new` as it was.
-fn keeps(old: &Value, new: &Value, path: &str) {
+/// Asserts that `new` contains everything in `old` unchanged.
+fn assert_preserved(old: &Value, new: &Value, path: &str) {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {
             for (key, value) in old {
                 let path = format!("{path}.{key}");
-                keeps(value, new.get(key).unwrap_or_else(|| panic!("{path} is lost")), &path);
+                assert_preserved(value, new.get(key).unwrap_or_else(|| panic!("{path} is lost")), &path);
             }
         }
         (Value::Array(old), Value::Array(new)) => {
             assert_eq!(old.len(), new.len(), "{path}");
             for (index, (old, new)) in old.iter().zip(new).enumerate() {
-                keeps(old, new, &format!("{path}[{index}]"));
+                assert_preserved(old, new, &format!("{path}[{index}]"));
             }
         }
         _ => assert_eq!(old, new, "{path}"),
     }
 }
 
-fn reread<M: Body>(message: &Value) -> Value {
+fn round_trip<M: Body>(message: &Value) -> Value {
     let frame = Frame::<M>::decode(&message.to_string()).unwrap_or_else(|error| panic!("{message}: {error}"));
     serde_json::from_str(&frame.encode().unwrap()).unwrap()
 }
 
 #[test]
-fn every_field_of_version_1_0_is_read_and_written_as_it_was() {
+fn version_1_0_messages_round_trip_without_loss() {
     let mut kinds = BTreeSet::new();
     for (name, lines) in transcripts() {
         for line in lines {
             let message = &line.message;
-            let again =
-                if line.from_agent { reread::<ToServer>(message) } else { reread::<ToAgent>(message) };
-            keeps(message, &again, &name);
+            let again = if line.from_agent {
+                round_trip::<ToServer>(message)
+            } else {
+                round_trip::<ToAgent>(message)
+            };
+            assert_preserved(message, &again, &name);
             kinds.insert((line.from_agent, message["type"].as_str().unwrap().to_owned()));
         }
     }
     assert_eq!(kinds.len(), 13 + 13, "every message of version 1.0 stands in a transcript: {kinds:#?}");
 }
 
-fn welcome() -> Welcome {
-    Welcome {
+fn session_params() -> SessionParams {
+    SessionParams {
         session_id: "ses_1".parse().unwrap(),
         session_secret: Secret::new("secret-2"),
         time_at: String::new(),
         notice: None,
         reconnect_spread: Duration::ZERO,
-        stored: Mark::new("epoch-1", 2),
+        stored: StateVersion::new("epoch-1", 2),
         token_age: Duration::from_secs(40 * 24 * 60 * 60),
     }
 }
 
-/// A server of today hears what an agent of 1.0 says.
 #[test]
-fn a_server_of_today_holds_its_end_of_every_conversation_of_version_1_0() {
+fn current_server_replays_version_1_0_transcripts() {
     for (name, lines) in transcripts() {
         let now = Moment(1_000);
         let mut session = server::Session::new(now, server::Settings::default());
-        let (mut heard, mut ended) = (0, false);
-        let said: Vec<&Line> = lines.iter().filter(|line| line.from_agent).collect();
-        for line in &said {
+        let (mut received, mut ended) = (0, false);
+        let agent_lines: Vec<&Line> = lines.iter().filter(|line| line.from_agent).collect();
+        for line in &agent_lines {
             session.handle(now, server::Input::Text(line.message.to_string()));
             while let Some(output) = session.poll_output() {
                 match output {
-                    server::Output::Hello(_) => session.handle(now, server::Input::Admit(welcome())),
+                    server::Output::Hello(_) => session.handle(now, server::Input::Admit(session_params())),
                     server::Output::Plan(plan) => {
                         let state = DesiredState::empty("epoch-1", plan.above + 1);
                         session.handle(now, server::Input::Desired(Box::new(state)));
@@ -114,7 +116,7 @@ fn a_server_of_today_holds_its_end_of_every_conversation_of_version_1_0() {
                         assert!(!text.contains("\"type\":\"error\""), "{name}: {text}");
                         session.handle(now, server::Input::Sent);
                     }
-                    server::Output::Message(_) => heard += 1,
+                    server::Output::Message(_) => received += 1,
                     server::Output::Left { .. } => ended = true,
                     server::Output::Close { .. } => assert!(ended, "{name}: {output:?}"),
                     server::Output::StoreIsBehind { .. } | server::Output::NotSent { .. } => {
@@ -124,15 +126,16 @@ fn a_server_of_today_holds_its_end_of_every_conversation_of_version_1_0() {
                 }
             }
         }
-        let own = ["hello", "ping", "pong", "goodbye", "token_rotated"];
-        let to_hear = said.iter().filter(|line| !own.contains(&line.message["type"].as_str().unwrap()));
-        assert_eq!(heard, to_hear.count(), "{name}");
+        let session_types = ["hello", "ping", "pong", "goodbye", "token_rotated"];
+        let expected = agent_lines
+            .iter()
+            .filter(|line| !session_types.contains(&line.message["type"].as_str().unwrap()));
+        assert_eq!(received, expected.count(), "{name}");
     }
 }
 
-/// An agent of today hears what a server of 1.0 says.
 #[test]
-fn an_agent_of_today_holds_its_end_of_every_conversation_of_version_1_0() {
+fn current_agent_replays_version_1_0_transcripts() {
     for (name, lines) in transcripts() {
         let now = Moment(1_000);
         let hello: Frame<ToServer> = Frame::decode(&lines[0].message.to_string()).unwrap();
@@ -144,9 +147,9 @@ fn an_agent_of_today_holds_its_end_of_every_conversation_of_version_1_0() {
             agent.input(now, agent::Input::Text(line.message.to_string()));
         }
         assert!(
-            agent.said.iter().all(|text| !text.contains("\"type\":\"error\"")),
+            agent.sent.iter().all(|text| !text.contains("\"type\":\"error\"")),
             "{name}: {:?}",
-            agent.said
+            agent.sent
         );
         let count =
             |kind: &str| lines.iter().filter(|line| !line.from_agent && line.message["type"] == kind).count();
@@ -161,7 +164,7 @@ fn an_agent_of_today_holds_its_end_of_every_conversation_of_version_1_0() {
 struct Agent {
     session: agent::Session,
     hello: Hello,
-    said: Vec<String>,
+    sent: Vec<String>,
     applied: usize,
     rotated: usize,
     online: usize,
@@ -171,7 +174,7 @@ struct Agent {
 impl Agent {
     fn new(hello: Hello) -> Self {
         let session = agent::Session::new(agent::Settings::default(), 7);
-        Self { session, hello, said: Vec::new(), applied: 0, rotated: 0, online: 0, requests: 0 }
+        Self { session, hello, sent: Vec::new(), applied: 0, rotated: 0, online: 0, requests: 0 }
     }
 
     fn input(&mut self, now: Moment, input: agent::Input) {
@@ -184,7 +187,7 @@ impl Agent {
                     self.session.handle(now, agent::Input::Hello(hello));
                 }
                 Output::Send(text) => {
-                    self.said.push(text);
+                    self.sent.push(text);
                     self.session.handle(now, agent::Input::Sent);
                 }
                 Output::PersistToken(_) => {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use host_proto::id::{HostId, ReplicaId};
 use host_proto::task::Status;
 use model::alert::{Condition, Owner, Rule};
-use model::hosting::{Host, HostMode, ProjectWorld, Replica, Service, Task, TaskKind};
+use model::hosting::{Host, HostMode, ProjectSnapshot, Replica, Service, Task, TaskKind};
 use scheduler::Presence;
 use server_base::alerts::watch;
 use server_base::lock;
@@ -19,42 +19,43 @@ use crate::{Context, domains, volumes};
 /// Evaluated together, so that a host's alert exists before those that it inhibits.
 const RULES: &[Rule] =
     &[Rule::HostOffline, Rule::DiskFilling, Rule::ServiceDown, Rule::ServiceDegraded, Rule::JobFailed];
-/// The latest runs of a job among which one with a result is looked for.
-const RUNS: u32 = 20;
+/// Number of recent job runs to search for one with a result.
+const RECENT_RUNS: u32 = 20;
 
 /// Each replica's restart count and start time. A change since the last evaluation is a crash, however short.
-type Starts = BTreeMap<ReplicaId, (u64, String)>;
+type ReplicaStarts = BTreeMap<ReplicaId, (u64, String)>;
 
-/// What a host means for its replicas.
+/// Host availability, as it affects the host's replicas.
 #[derive(Clone, Copy)]
-enum Reach<'a> {
-    /// Their reports are current.
+enum Reachability<'a> {
+    /// Replica reports are current.
     Up,
-    /// The host, by name, is offline or without its engine.
+    /// The named host is offline or its engine is unreachable.
     Down(&'a str),
     /// The server has just started, or the host is in maintenance.
     Unknown,
 }
 
 pub(crate) fn start(context: &Context) {
-    let (own, starts) = (context.clone(), Arc::default());
-    watch(context, RULES, move || evaluate(own.clone(), Arc::clone(&starts)));
+    let (task_context, starts) = (context.clone(), Arc::default());
+    watch(context, RULES, move || evaluate(task_context.clone(), Arc::clone(&starts)));
     let store = context.store.clone();
     watch(context, &[Rule::BackupOverdue], move || volumes::alerts::overdue(store.clone()));
-    let own = context.clone();
-    watch(context, &[Rule::CertificateExpiring], move || domains::alerts::expiring(own.clone()));
+    let task_context = context.clone();
+    watch(context, &[Rule::CertificateExpiring], move || domains::alerts::expiring(task_context.clone()));
 }
 
-async fn evaluate(context: Context, starts: Arc<Mutex<Starts>>) -> Result<Vec<Condition>, StoreError> {
+async fn evaluate(context: Context, starts: Arc<Mutex<ReplicaStarts>>) -> Result<Vec<Condition>, StoreError> {
     let (store, hosts) = (&context.store, context.store.hosts().await?);
-    let mut found = Vec::new();
-    let reach = hosts.iter().map(|it| (&it.id, host(&context.services.live, it, &mut found)));
-    let reach: BTreeMap<&HostId, Reach<'_>> = reach.collect();
+    let mut conditions = Vec::new();
+    let reachability =
+        hosts.iter().map(|it| (&it.id, evaluate_host(&context.services.live, it, &mut conditions)));
+    let reachability: BTreeMap<&HostId, Reachability<'_>> = reachability.collect();
     let kinds = vec![TaskKind::Backup, TaskKind::Restore];
     let copying = store.tasks(TaskFilter { kinds, unfinished: true, ..TaskFilter::default() }).await?;
     let copying: BTreeSet<_> =
         copying.iter().filter_map(|it| Some((&it.project, it.host_id.as_ref()?))).collect();
-    let (before, mut after) = (lock(&starts).clone(), Starts::new());
+    let (before, mut after) = (lock(&starts).clone(), ReplicaStarts::new());
     for project in store.projects().await? {
         let Some(world) = store.project(project.id.as_str()).await? else { continue };
         after.extend(world.replicas.iter().filter_map(|it| {
@@ -63,33 +64,35 @@ async fn evaluate(context: Context, starts: Arc<Mutex<Starts>>) -> Result<Vec<Co
         }));
         let has_restarted =
             |it: &Replica| before.get(&it.id).zip(after.get(&it.id)).is_some_and(|(a, b)| a != b);
-        let reach = |it: &Replica| match reach.get(&it.host_id) {
+        let reachability = |it: &Replica| match reachability.get(&it.host_id) {
             // A backup or a restore stops containers on purpose.
-            Some(Reach::Up) if copying.contains(&(&project.name, &it.host_id)) && !world.is_working(it) => {
-                Reach::Unknown
+            Some(Reachability::Up)
+                if copying.contains(&(&project.name, &it.host_id)) && !world.is_working(it) =>
+            {
+                Reachability::Unknown
             }
-            known => known.copied().unwrap_or(Reach::Unknown),
+            known => known.copied().unwrap_or(Reachability::Unknown),
         };
         for it in &world.services {
-            found.extend(service(&world, it, reach, has_restarted));
-            jobs(store, &world, it, &mut found).await?;
+            conditions.extend(evaluate_service(&world, it, reachability, has_restarted));
+            evaluate_jobs(store, &world, it, &mut conditions).await?;
         }
     }
     *lock(&starts) = after;
-    Ok(found)
+    Ok(conditions)
 }
 
-fn host<'a>(live: &LiveHosts, host: &'a Host, found: &mut Vec<Condition>) -> Reach<'a> {
+fn evaluate_host<'a>(live: &LiveHosts, host: &'a Host, conditions: &mut Vec<Condition>) -> Reachability<'a> {
     let name = &host.name;
     let condition =
         |rule, summary| Condition::new(rule, name, Owner::Host(name.clone(), host.labels.clone()), summary);
-    let (presence, look) = (live.presence(&host.id), live.look(&host.id));
-    match look.metrics.as_ref().filter(|_| presence == Presence::Online) {
-        None => found.push(Condition::unknown(Rule::DiskFilling, name)),
+    let (presence, snapshot) = (live.presence(&host.id), live.status(&host.id));
+    match snapshot.metrics.as_ref().filter(|_| presence == Presence::Online) {
+        None => conditions.push(Condition::unknown(Rule::DiskFilling, name)),
         metrics => {
             let problems = disks::problems(&disks::latest(&host.facts, metrics));
             if !problems.is_empty() {
-                found.push(condition(
+                conditions.push(condition(
                     Rule::DiskFilling,
                     format!("On host {name}, {}.", problems.join(" and ")),
                 ));
@@ -97,36 +100,37 @@ fn host<'a>(live: &LiveHosts, host: &'a Host, found: &mut Vec<Condition>) -> Rea
         }
     }
     let summary = match presence {
-        Presence::Online if !live.is_without_engine(&host.id) => return Reach::Up,
+        Presence::Online if !live.is_without_engine(&host.id) => return Reachability::Up,
         _ if presence == Presence::Awaited
             || host.mode == HostMode::Maintenance
             || host.last_seen.is_none() =>
         {
-            found.push(Condition::unknown(Rule::HostOffline, name));
-            return Reach::Unknown;
+            conditions.push(Condition::unknown(Rule::HostOffline, name));
+            return Reachability::Unknown;
         }
         Presence::Online => format!("Docker on host {name} is not responding."),
         _ => format!("Host {name} is offline."),
     };
-    found.push(condition(Rule::HostOffline, summary));
-    Reach::Down(name)
+    conditions.push(condition(Rule::HostOffline, summary));
+    Reachability::Down(name)
 }
 
-fn service<'a>(
-    world: &ProjectWorld,
+fn evaluate_service<'a>(
+    world: &ProjectSnapshot,
     service: &Service,
-    reach: impl Fn(&Replica) -> Reach<'a>,
+    reachability: impl Fn(&Replica) -> Reachability<'a>,
     has_restarted: impl Fn(&Replica) -> bool,
 ) -> Vec<Condition> {
-    let (subject, wanted) = (format!("{}/{}", world.project.name, service.name), world.wanted(service).count);
+    let (subject, wanted) =
+        (format!("{}/{}", world.project.name, service.name), world.desired(service).count);
     let (mut working, mut unknown, mut failing, mut host) = (0, 0, None, None);
-    for replica in world.replicas_of(&service.id).filter(|it| it.stays()) {
-        match reach(replica) {
-            Reach::Unknown => unknown += 1,
-            Reach::Down(name) => host = host.or(Some(name)),
-            Reach::Up if world.is_completed(replica) => working += 1,
-            Reach::Up if world.is_working(replica) && !has_restarted(replica) => working += 1,
-            Reach::Up => failing = failing.or(Some(replica)),
+    for replica in world.replicas_of(&service.id).filter(|it| it.is_active()) {
+        match reachability(replica) {
+            Reachability::Unknown => unknown += 1,
+            Reachability::Down(name) => host = host.or(Some(name)),
+            Reachability::Up if world.is_completed(replica) => working += 1,
+            Reachability::Up if world.is_working(replica) && !has_restarted(replica) => working += 1,
+            Reachability::Up => failing = failing.or(Some(replica)),
         }
     }
     if working >= wanted {
@@ -140,7 +144,7 @@ fn service<'a>(
             .to_vec();
     }
     let reason = match (failing, host) {
-        (Some(replica), _) => symptom(replica),
+        (Some(replica), _) => describe_failure(replica),
         (None, Some(host)) => format!("host {host} is unavailable"),
         (None, None) => "replicas are waiting for a host".to_owned(),
     };
@@ -156,8 +160,8 @@ fn service<'a>(
     [condition].into_iter().chain(degraded).collect()
 }
 
-/// Without the engine's errors and the log, which can hold secrets.
-fn symptom(replica: &Replica) -> String {
+/// Describes a failing replica. Omits engine errors and logs, which can contain secrets.
+fn describe_failure(replica: &Replica) -> String {
     use host_proto::report::ReplicaState::{Exited, Failed, Restarting, Running, Unhealthy};
     let Some(report) = &replica.report else { return "a replica has not started".to_owned() };
     let exit = match report.exit_code {
@@ -173,11 +177,11 @@ fn symptom(replica: &Replica) -> String {
     }
 }
 
-async fn jobs(
+async fn evaluate_jobs(
     store: &Store,
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     service: &Service,
-    found: &mut Vec<Condition>,
+    conditions: &mut Vec<Condition>,
 ) -> Result<(), StoreError> {
     let (project, release) =
         (&world.project.name, service.current.as_ref().and_then(|id| world.releases.get(id)));
@@ -191,14 +195,14 @@ async fn jobs(
             project: Some(project.clone()),
             service: Some(service.name.clone()),
             name: Some(name.clone()),
-            limit: Some(RUNS),
+            limit: Some(RECENT_RUNS),
             ..TaskFilter::default()
         };
         let (runs, subject) = (store.tasks(filter).await?, format!("{project}/{}/{name}", service.name));
         match runs.iter().find(|it| it.has_succeeded() || failure(it).is_some()) {
-            None => found.push(Condition::unknown(Rule::JobFailed, subject)),
-            Some(run) => found.extend(failure(run).map(|what| {
-                let summary = format!("Job {subject} {what}; see muster jobs logs {}", run.id);
+            None => conditions.push(Condition::unknown(Rule::JobFailed, subject)),
+            Some(run) => conditions.extend(failure(run).map(|description| {
+                let summary = format!("Job {subject} {description}; see muster jobs logs {}", run.id);
                 Condition::new(Rule::JobFailed, subject, Owner::Project(project.clone()), summary)
             })),
         }
@@ -206,7 +210,7 @@ async fn jobs(
     Ok(())
 }
 
-/// How a scheduled run failed. Whoever starts a run by hand sees its failure.
+/// Describes how a scheduled run failed. Manual runs are ignored, because the user who started them sees the failure.
 fn failure(run: &Task) -> Option<String> {
     let outcome = run.outcome.as_ref().filter(|_| run.kind == TaskKind::Cron)?;
     match (outcome.status, outcome.exit_code) {

@@ -1,5 +1,5 @@
-//! Keeping services up when a host fails or needs maintenance. `scheduler::failover` and `scheduler::mobility` decide;
-//! this feature runs their clocks and offers the operator's controls.
+//! Keeps services available during host failure and maintenance. `scheduler::failover` and `scheduler::mobility` make
+//! the decisions; this module runs their timers and exposes the operator API.
 
 mod drain;
 mod placement;

@@ -1,5 +1,5 @@
-//! Image builds: `POST /projects/{project}/builds` starts those that a deployment needs, as tasks on a host. A
-//! deployment only names the digests of finished builds, so a failed build changes nothing that runs.
+//! Image builds. `POST /projects/{project}/builds` starts the builds that a deployment needs, as tasks on a host. A
+//! deployment references only the digests of finished builds, so a failed build does not affect running services.
 
 mod platforms;
 pub(crate) mod resolve;
@@ -29,18 +29,18 @@ use store::hosting::tasks::{TaskFilter, TaskWrite};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::resolve::Needed;
+use self::resolve::RequiredImage;
 use crate::services::deploy::DeployError;
 use crate::services::routes::project_name;
 use crate::services::{Services, files};
 use crate::{Context, tasks};
 
-/// How long a build may take, including its wait for the builder.
+/// Build timeout, including time queued for the builder.
 const TIMEOUT_MS: u64 = 2 * 3_600_000;
 /// Hosts with this label set to `true` are preferred as builders.
 const BUILDER_LABEL: &str = "builder";
-/// The most bytes of a build request: its Dockerfile, arguments and secrets.
-const MAX_REQUEST: usize = 8 << 20;
+/// Maximum size of a build request in bytes: its Dockerfile, arguments and secrets.
+const MAX_REQUEST_BYTES: usize = 8 << 20;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(start))
@@ -59,9 +59,9 @@ async fn start(
 ) -> Result<Json<TaskList>, ApiError> {
     caller.require(Role::Operator)?;
     let (project, services) = (project_name(&name)?, &context.services);
-    let (wish, needed) = context.read_deployment(&caller, &project, &body).await?;
+    let (deployment, needed) = context.read_deployment(&caller, &project, &body).await?;
     let (mut builds, mut writes, mut entries) = (Vec::new(), Vec::new(), Vec::new());
-    let body = wish.source.effective();
+    let body = deployment.source.effective();
     for needed in needed {
         if needed.task.is_some() || needed.image().is_some() {
             builds.extend(needed.task.map(|it| it.id));
@@ -78,16 +78,17 @@ async fn start(
             );
         }
         let host = services
-            .builder(
+            .select_builder(
                 &caller,
                 &project,
-                wish.compose.builder.host.as_deref(),
+                deployment.compose.builder.host.as_deref(),
                 needed.recipe.platform.as_deref(),
             )
             .await?;
         let names = [project.as_str(), &needed.service, &needed.fingerprint];
         let mut task = Task::new(tasks::new_id()?, TaskKind::Build, names, &caller.name(), clock::now());
-        (task.host_id, task.details.timeout_ms) = (Some(host), TIMEOUT_MS);
+        task.host_id = Some(host);
+        task.details.timeout_ms = TIMEOUT_MS;
         task.details.repository = Some(needed.repository.clone());
         let request = services.build_request(&task, needed, &body).await?;
         let after = json!({ "build": task.id, "service": task.service });
@@ -97,17 +98,17 @@ async fn start(
         builds.push(id);
     }
     services.write_tasks(&project, writes, entries).await?;
-    let mut found = Vec::new();
+    let mut build_tasks = Vec::new();
     for id in builds {
-        found.extend(context.store.task(id).await?);
+        build_tasks.extend(context.store.task(id).await?);
     }
-    Ok(Json(tasks::routes::list_json(&context, &caller, &found).await?))
+    Ok(Json(tasks::routes::list_json(&context, &caller, &build_tasks).await?))
 }
 
 impl Services {
-    /// Chooses the host that builds: the named one, else one that needs no emulation for the platform. Among equals it
-    /// takes a labelled one, then the last builder for its cache, then the one with the most memory.
-    async fn builder(
+    /// Selects the build host: the named one, otherwise one that runs the platform natively. Ties prefer a labelled
+    /// builder, then the previous builder (for its cache), then the host with the most memory.
+    async fn select_builder(
         &self,
         caller: &Caller,
         project: &str,
@@ -128,16 +129,16 @@ impl Services {
             Some(name) => host.name == name,
             None => host.mode == HostMode::Normal || (host.mode == HostMode::Cordoned && is_labelled(host)),
         };
-        let able =
+        let can_build =
             |host: &&Host| self.live.supports(&host.id, BUILDS) && !self.live.is_without_engine(&host.id);
-        let best = hosts.iter().filter(allowed).filter(able).max_by_key(|host| {
+        let best = hosts.iter().filter(allowed).filter(can_build).max_by_key(|host| {
             let is_native = platform.is_none_or(|it| scheduler::platform::is_native(host, it));
             (is_native, is_labelled(host), Some(&host.id) == last.as_ref(), host.facts.memory_bytes)
         });
         best.map(|it| it.id.clone()).ok_or_else(|| {
-            let which = named.map_or_else(|| "no host can build".to_owned(), |name| format!("host {name} cannot build"));
+            let prefix = named.map_or_else(|| "no host can build".to_owned(), |name| format!("host {name} cannot build"));
             DeployError::Refused(vec![format!(
-                "{which}; a builder must be online, with Docker running and a current agent (see muster hosts list)"
+                "{prefix}; a builder must be online, with Docker running and a current agent (see muster hosts list)"
             )])
         })
     }
@@ -145,30 +146,32 @@ impl Services {
     async fn build_request(
         &self,
         task: &Task,
-        needed: Needed,
+        needed: RequiredImage,
         body: &DeployRequest,
     ) -> Result<Build, DeployError> {
-        let Needed { recipe, repository, build, .. } = needed;
+        let RequiredImage { recipe, repository, build, .. } = needed;
         let mut secrets = BTreeMap::new();
         for (id, source) in &build.secrets {
             secrets.insert(id.clone(), self.build_secret(&task.project, source, body).await?);
         }
-        // A builder gets only the credentials that this build can need. A remote Dockerfile is unknown.
-        let mentions = serde_json::to_string(&(&recipe, &repository)).unwrap_or_default();
+        // Send the builder only the credentials that this build may need. A remote Dockerfile is unknown, so it may
+        // need any.
+        let recipe_json = serde_json::to_string(&(&recipe, &repository)).unwrap_or_default();
         let is_remote = matches!(recipe.context, Source::Remote(_));
-        let needs =
-            |it: &RegistryAuth| is_remote || it.is_for("docker.io") || mentions.contains(&it.registry);
+        let is_needed =
+            |it: &RegistryAuth| is_remote || it.is_for("docker.io") || recipe_json.contains(&it.registry);
         let grants = self.store.registry_grants().await?;
-        let granted = |it: &RegistryAuth| {
+        let is_granted = |it: &RegistryAuth| {
             task.host_id.iter().any(|host| grants.allows(&it.registry, host, &task.project))
         };
         let auth = self
             .credentials(self.store.registries().await?)
             .into_iter()
-            .filter(needs)
-            .filter(granted)
+            .filter(is_needed)
+            .filter(is_granted)
             .collect();
-        if mentions.len() + secrets.values().map(|it: &Secret| it.expose().len()).sum::<usize>() > MAX_REQUEST
+        if recipe_json.len() + secrets.values().map(|it: &Secret| it.expose().len()).sum::<usize>()
+            > MAX_REQUEST_BYTES
         {
             let text = format!("{}: the Dockerfile, arguments and secrets exceed 8 MiB", task.service);
             return Err(DeployError::Input(text));
@@ -187,7 +190,7 @@ impl Services {
         })
     }
 
-    /// A build secret in base64.
+    /// Returns a build secret, base64-encoded.
     async fn build_secret(
         &self,
         project: &str,

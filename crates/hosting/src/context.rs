@@ -1,4 +1,4 @@
-//! The state that hosting routes work with.
+//! Shared state for hosting routes.
 
 pub(crate) mod scope;
 
@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use server_base::blobs::files::FileBlobs;
 
-use crate::hosts::install::Agents;
+use crate::hosts::install::AgentBinaries;
 use crate::services::Services;
 
-/// The server's shared context, which it dereferences to, and the hosting state. Clones are cheap.
+/// Hosting state plus the server's shared context, to which it dereferences. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Context {
     pub(crate) base: server_base::Context,
     pub(crate) services: Arc<Services>,
-    pub(crate) agents: Arc<Agents>,
+    pub(crate) agents: Arc<AgentBinaries>,
     pub(crate) backups: Arc<crate::volumes::Backups>,
     pub(crate) blobs: FileBlobs,
     pub(crate) uploads: Arc<crate::registry::Uploads>,

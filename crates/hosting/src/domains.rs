@@ -21,7 +21,7 @@ use std::time::Duration;
 use host_proto::id::{CertificateId, HostId, ProjectId};
 use host_proto::message::{CertFailed, CertIssued, IngressStatus};
 use model::UnixMillis;
-use model::hosting::{Phase, ProjectWorld, Replica};
+use model::hosting::{Phase, ProjectSnapshot, Replica};
 use scheduler::Step;
 use server_base::events::Hub;
 use server_base::secrets::Sealer;
@@ -33,10 +33,10 @@ use tokio::sync::Notify;
 use self::snapshot::Snapshot;
 use crate::live::LiveHosts;
 
-/// How often deadlines and the reachability of hosts are checked.
-const TICK: Duration = Duration::from_secs(1);
-/// Changes within this time cause one rebuild.
-const COALESCE: Duration = Duration::from_millis(20);
+/// Interval for checking deadlines and host reachability.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+/// Debounce interval: changes within it trigger a single rebuild.
+const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Writes, and the audit entry for them.
 type Changes = (Vec<IngressWrite>, Option<AuditEntry>);
@@ -47,15 +47,15 @@ pub(crate) struct Ingress {
     sealer: Sealer,
     hub: Arc<Hub>,
     live: Arc<LiveHosts>,
-    /// Also held from reading to writing ingress state.
+    /// This lock also serializes read-modify-write updates of ingress state.
     snapshot: tokio::sync::Mutex<Option<Arc<Snapshot>>>,
     stale: AtomicBool,
     wake: Notify,
     /// The projects in the snapshot. `None` until a rebuild completes, when any change may matter.
     watched: Mutex<Option<BTreeSet<ProjectId>>>,
-    /// What each ingress host last reported.
+    /// The latest status of each ingress host.
     reports: Mutex<BTreeMap<HostId, IngressStatus>>,
-    /// When the CA wants each certificate renewed.
+    /// The CA's suggested renewal time for each certificate.
     suggested: Mutex<BTreeMap<CertificateId, UnixMillis>>,
 }
 
@@ -65,7 +65,7 @@ impl Ingress {
         Arc::new(Self { store, sealer, hub, live, snapshot, stale, wake, watched, reports, suggested })
     }
 
-    /// The background task.
+    /// Background task that keeps the snapshot up to date.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
             match self.snapshot().await {
@@ -73,8 +73,8 @@ impl Ingress {
                 Ok(_) => {}
                 Err(error) => tracing::error!("cannot update ingress routes: {error}"),
             }
-            let _ = tokio::time::timeout(TICK, self.wake.notified()).await;
-            tokio::time::sleep(COALESCE).await;
+            let _ = tokio::time::timeout(TICK_INTERVAL, self.wake.notified()).await;
+            tokio::time::sleep(DEBOUNCE_INTERVAL).await;
         }
     }
 
@@ -95,7 +95,7 @@ impl Ingress {
         }
     }
 
-    /// The current snapshot. A rebuild notifies the hosts and consoles that it concerns.
+    /// Returns the current snapshot, rebuilding it if stale. A rebuild notifies the affected hosts and consoles.
     pub(crate) async fn snapshot(&self) -> Result<Arc<Snapshot>, StoreError> {
         let mut cached = self.snapshot.lock().await;
         let fresh = !self.stale.swap(false, SeqCst) && lock(&self.watched).is_some();
@@ -108,14 +108,14 @@ impl Ingress {
             Arc::new(Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live, &suggested)).await?);
         let projects = || new.rows.domains.projects.iter().map(|it| &it.project);
         *lock(&self.watched) = Some(projects().map(|it| it.id.clone()).collect());
-        if let Some(old) = cached.replace(new.clone()).filter(|old| !old.serves_the_same(&new)) {
+        if let Some(old) = cached.replace(new.clone()).filter(|old| !old.is_equivalent(&new)) {
             old.hosts.iter().chain(&new.hosts).for_each(|host| self.live.state_changed(&host.id));
             self.hub.projects_changed(projects().map(|it| it.name.clone()));
         }
         Ok(new)
     }
 
-    /// Stores what `decide` makes of the current state.
+    /// Passes the current state to `decide` and stores the changes that it returns.
     async fn update<E: From<StoreError>>(
         &self,
         decide: impl FnOnce(&IngressRows) -> Result<Changes, E>,
@@ -137,7 +137,7 @@ impl Ingress {
         host: &HostId,
         result: Result<CertIssued, CertFailed>,
     ) -> Result<(), StoreError> {
-        self.update(|rows| Ok(certificates::conclude(rows, &self.sealer, host, result))).await
+        self.update(|rows| Ok(certificates::complete_order(rows, &self.sealer, host, result))).await
     }
 
     pub(crate) fn handle_status(&self, host: &HostId, status: IngressStatus) {
@@ -160,11 +160,12 @@ impl Ingress {
         snapshot.hosts.iter().filter(|it| is_old(&it.id)).map(|it| it.name.clone()).collect()
     }
 
-    /// Withholds the stop of each replica that a reachable ingress host uses. A host that has not reported may use any.
+    /// Delays stopping any replica that a reachable ingress host still routes to. A host that has not reported may use
+    /// any replica.
     pub(crate) async fn hold_stops(
         &self,
         step: &mut Step,
-        world: &ProjectWorld,
+        world: &ProjectSnapshot,
         now: UnixMillis,
     ) -> Result<(), StoreError> {
         if !world.replicas.iter().any(|it| it.phase == Phase::Draining) {
@@ -172,7 +173,7 @@ impl Ingress {
         }
         let snapshot = self.snapshot().await?;
         let reports = lock(&self.reports);
-        let user = |replica: &Replica| {
+        let used_by = |replica: &Replica| {
             let routed = || snapshot.routes.iter().any(|it| it.service_id == replica.service_id);
             let uses =
                 |host: &HostId| reports.get(host).map_or_else(routed, |it| it.backends.contains(&replica.id));
@@ -182,7 +183,7 @@ impl Ingress {
                 .find(|it| snapshot.is_reachable(&it.id) && uses(&it.id))
                 .map(|it| it.name.clone())
         };
-        scheduler::ingress::hold_stops(step, world, now, user);
+        scheduler::ingress::hold_stops(step, world, now, used_by);
         Ok(())
     }
 }

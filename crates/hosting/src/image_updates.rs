@@ -1,5 +1,5 @@
-//! Notices that an image tag has moved, and raises an alert or deploys it. A digest is deployed automatically at most once,
-//! so a rollback holds until the tag moves again.
+//! Detects when an image tag points to a new digest, and raises an alert or deploys it. A digest is deployed
+//! automatically at most once, so a rollback holds until the tag changes again.
 
 pub(crate) mod routes;
 
@@ -11,7 +11,7 @@ use host_proto::id::ProjectId;
 use host_proto::image_check::{FEATURE, ImageCheck};
 use host_proto::{Frame, ToAgent, ToServer};
 use model::alert::{Condition, Owner, Rule};
-use model::hosting::{ProjectWorld, Release, Service};
+use model::hosting::{ProjectSnapshot, Release, Service};
 use model::service::ANY_HOST;
 use model::service::image_update::{Action, Check, State, Tracked};
 use scheduler::Presence;
@@ -20,16 +20,16 @@ use store::{AuditEntry, StoreError};
 use tokio::sync::mpsc;
 
 use crate::Context;
-use crate::live::Errand;
+use crate::live::LinkCommand;
 use crate::services::Services;
-use crate::services::deploy::{DeployError, Outline};
+use crate::services::deploy::{DeployError, DeploymentPlan};
 
-const TICK: Duration = Duration::from_secs(5);
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const TICK_INTERVAL: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
 const RULES: &[Rule] = &[Rule::ImageOutdated, Rule::ImageCheckFailed];
 const ACTION: &str = "project.update-images";
 
-/// The version of each project at which it asked for no updates, so that it is not loaded again.
+/// Projects without image updates enabled, with the version checked, so that they are not loaded again.
 type Skipped = Mutex<BTreeMap<ProjectId, u64>>;
 
 pub(crate) fn start(context: &Context) {
@@ -38,7 +38,7 @@ pub(crate) fn start(context: &Context) {
     server_base::alerts::watch(context, RULES, move || conditions(shared.clone()));
     context.spawn(async move {
         loop {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(TICK_INTERVAL).await;
             for world in subscribed(&services, &skipped).await.unwrap_or_default() {
                 if let Err(error) = services.update_images(&world.project.id).await {
                     tracing::warn!("cannot update the images of {}: {error}", world.project.name);
@@ -48,61 +48,62 @@ pub(crate) fn start(context: &Context) {
     });
 }
 
-/// The projects that ask for updates.
-async fn subscribed(services: &Services, skipped: &Skipped) -> Result<Vec<ProjectWorld>, StoreError> {
-    let (mut found, mut others) = (Vec::new(), BTreeMap::new());
+/// Returns the projects that have image updates enabled.
+async fn subscribed(services: &Services, skipped: &Skipped) -> Result<Vec<ProjectSnapshot>, StoreError> {
+    let (mut items, mut others) = (Vec::new(), BTreeMap::new());
     for project in services.store.projects().await? {
         let is_known = lock(skipped).get(&project.id) == Some(&project.version);
         let world = if is_known { None } else { services.store.project(project.id.as_str()).await? };
         match world.filter(wants_updates) {
-            Some(world) => found.push(world),
+            Some(world) => items.push(world),
             None => drop(others.insert(project.id, project.version)),
         }
     }
     *lock(skipped) = others;
-    Ok(found)
+    Ok(items)
 }
 
 /// The services that are not stopped, with their current releases.
-fn tracked<'a>(world: &'a ProjectWorld, checks: &'a [Check]) -> Vec<(&'a Service, Tracked<'a>)> {
+fn tracked<'a>(world: &'a ProjectSnapshot, checks: &'a [Check]) -> Vec<(&'a Service, Tracked<'a>)> {
     let current =
         |it: &'a Service| Some((it, Tracked::new(world.releases.get(it.current.as_ref()?)?, checks)));
     world.services.iter().filter_map(current).filter(|(_, it)| it.release.spec.scale.count() > 0).collect()
 }
 
-fn wants_updates(world: &ProjectWorld) -> bool {
+fn wants_updates(world: &ProjectSnapshot) -> bool {
     world.releases.values().any(|it| it.spec.image_updates.action != Action::Off)
 }
 
-fn message(outline: &Outline) -> String {
-    let lines: BTreeSet<_> = outline.planned.iter().filter_map(|it| it.changes.first().cloned()).collect();
+fn message(plan: &DeploymentPlan) -> String {
+    let lines: BTreeSet<_> = plan.planned.iter().filter_map(|it| it.changes.first().cloned()).collect();
     Vec::from_iter(lines).join("; ")
 }
 
 impl Services {
-    /// Makes the checks and the deployment that are due. It reads the project again, because the previous one may have taken long.
+    /// Runs the checks and the deployment that are due. Reloads the project, because the previous project may have
+    /// taken a long time.
     async fn update_images(&self, project: &ProjectId) -> Result<(), DeployError> {
         let Some(world) = self.store.project(project.as_str()).await? else {
             return Ok(());
         };
-        let reconnects = world.hosts().into_iter().any(|it| self.live.presence(it) == Presence::Awaited);
-        if world.deployment.is_none() && !reconnects {
+        let is_reconnecting = world.hosts().into_iter().any(|it| self.live.presence(it) == Presence::Awaited);
+        if world.deployment.is_none() && !is_reconnecting {
             let checks = self.check_images(&world, |it| it.is_due(clock::now())).await?;
-            if let Some(outline) = self.automatic_update(&world, &checks).await? {
+            if let Some(plan) = self.automatic_update(&world, &checks).await? {
                 let entry =
                     AuditEntry::of_system(clock::now(), ACTION, format!("project/{}", world.project.name));
-                self.begin_outlined(&outline, "image update", &message(&outline), &entry).await?;
+                self.start_planned(&plan, "image update", &message(&plan), &entry).await?;
             }
         }
         Ok(())
     }
 
-    /// The deployment that may begin without a person.
+    /// Plans the deployment that may start without approval, if any.
     async fn automatic_update(
         &self,
-        world: &ProjectWorld,
+        world: &ProjectSnapshot,
         checks: &[Check],
-    ) -> Result<Option<Outline>, DeployError> {
+    ) -> Result<Option<DeploymentPlan>, DeployError> {
         let mut due = Vec::new();
         for (service, tracked) in tracked(world, checks) {
             let was_tried = |it: &Release| it.spec.image_pins.get(ANY_HOST) == tracked.available();
@@ -116,14 +117,14 @@ impl Services {
         if due.is_empty() {
             return Ok(None);
         }
-        let outline = self.plan_image_update(world, &due).await?;
-        Ok(Some(outline).filter(|it| it.refusals.is_empty() && it.destructive.is_empty()))
+        let plan = self.plan_image_update(world, &due).await?;
+        Ok(Some(plan).filter(|it| it.refusals.is_empty() && it.destructive.is_empty()))
     }
 
     /// Looks up the tags that are due, each once, and returns all checks of the project.
     async fn check_images(
         &self,
-        world: &ProjectWorld,
+        world: &ProjectSnapshot,
         is_due: impl Fn(&Tracked<'_>) -> bool,
     ) -> Result<Vec<Check>, StoreError> {
         let (id, at) = (&world.project.id, clock::now());
@@ -133,7 +134,7 @@ impl Services {
             let image = tracked.release.spec.container.image.to_string();
             if tracked.running().is_some() && is_due(&tracked) && images.insert(image.clone()) {
                 lookups.push(async move {
-                    Check { found: self.look_up(world, service, &image).await, image, at }
+                    Check { result: self.look_up(world, service, &image).await, image, at }
                 });
             }
         }
@@ -144,17 +145,23 @@ impl Services {
         self.store.image_checks(id.clone()).await
     }
 
-    /// Asks a host of the service, which has the credential for its image.
-    async fn look_up(&self, world: &ProjectWorld, service: &Service, image: &str) -> Result<String, String> {
-        let replica =
-            world.replicas_of(&service.id).find(|it| it.stays() && self.live.supports(&it.host_id, FEATURE));
+    /// Resolves a tag through one of the service's hosts, which has the credential for its image.
+    async fn look_up(
+        &self,
+        world: &ProjectSnapshot,
+        service: &Service,
+        image: &str,
+    ) -> Result<String, String> {
+        let replica = world
+            .replicas_of(&service.id)
+            .find(|it| it.is_active() && self.live.supports(&it.host_id, FEATURE));
         let replica = replica.ok_or("its hosts are offline, or their agents need an upgrade")?;
-        let request = Frame::plain(ToAgent::ImageCheck(ImageCheck { image: image.to_owned() }));
-        let (sender, mut answers) = mpsc::channel(256);
-        self.live.errand(&replica.host_id, Errand::Ask(Box::new(request), Some(sender)));
-        let answer = async {
+        let request = Frame::notification(ToAgent::ImageCheck(ImageCheck { image: image.to_owned() }));
+        let (sender, mut responses) = mpsc::channel(256);
+        self.live.send_command(&replica.host_id, LinkCommand::Request(Box::new(request), Some(sender)));
+        let response = async {
             loop {
-                match answers.recv().await? {
+                match responses.recv().await? {
                     ToServer::ImageChecked(it) if it.image == image => {
                         return Some(it.digest.ok_or(it.error));
                     }
@@ -162,14 +169,18 @@ impl Services {
                 }
             }
         };
-        tokio::time::timeout(ANSWER_WITHIN, answer).await.ok().flatten().ok_or("its host did not answer")?
+        tokio::time::timeout(LOOKUP_TIMEOUT, response)
+            .await
+            .ok()
+            .flatten()
+            .ok_or("its host did not answer")?
     }
 }
 
 async fn conditions(
     (services, skipped): (Arc<Services>, Arc<Skipped>),
 ) -> Result<Vec<Condition>, StoreError> {
-    let mut found = Vec::new();
+    let mut items = Vec::new();
     for world in subscribed(&services, &skipped).await? {
         let project = &world.project;
         let checks = services.store.image_checks(project.id.clone()).await?;
@@ -178,25 +189,26 @@ async fn conditions(
         for (service, tracked) in tracked(&world, &checks) {
             let (name, spec) = (&project.name, &tracked.release.spec);
             let subject = format!("{name}/{}", service.name);
-            let condition = |rule, what| {
+            let condition = |rule, description| {
                 let image = spec.container.image.short();
-                let summary =
-                    format!("The tag {image} of service {subject} {what}; see muster images check {name}");
+                let summary = format!(
+                    "The tag {image} of service {subject} {description}; see muster images check {name}"
+                );
                 Condition::new(rule, &subject, Owner::Project(name.clone()), summary)
             };
             match if is_changing { State::Unchecked } else { tracked.state() } {
                 _ if spec.image_updates.action == Action::Off => {}
                 State::Current => {}
-                State::Available => found.push(condition(Rule::ImageOutdated, "has moved")),
+                State::Available => items.push(condition(Rule::ImageOutdated, "has moved")),
                 State::Unchecked => {
-                    found.extend(RULES.iter().map(|rule| Condition::unknown(*rule, &subject)))
+                    items.extend(RULES.iter().map(|rule| Condition::unknown(*rule, &subject)))
                 }
                 State::Failed | State::Untracked => {
-                    found.push(condition(Rule::ImageCheckFailed, "cannot be checked"));
-                    found.push(Condition::unknown(Rule::ImageOutdated, &subject));
+                    items.push(condition(Rule::ImageCheckFailed, "cannot be checked"));
+                    items.push(Condition::unknown(Rule::ImageOutdated, &subject));
                 }
             }
         }
     }
-    Ok(found)
+    Ok(items)
 }

@@ -21,7 +21,7 @@ use utoipa_axum::routes;
 
 use crate::{Context, tasks};
 
-/// The most unfinished runs of a project.
+/// Maximum number of unfinished runs per project.
 const MAX_UNFINISHED: usize = 100;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
@@ -41,7 +41,7 @@ async fn list(
     let mut list = JobList::default();
     for project in context.store.projects().await? {
         if parameters.get("project").is_some_and(|it| it != project.name)
-            || !caller.sees_project(&project.name)
+            || !caller.can_access_project(&project.name)
         {
             continue;
         }
@@ -50,9 +50,12 @@ async fn list(
             let release = service.current.as_ref().and_then(|id| world.releases.get(id));
             for (name, spec) in release.iter().flat_map(|it| &it.spec.jobs) {
                 let mut job = Job::default();
-                (job.project, job.service, job.name) =
-                    (project.name.clone(), service.name.clone(), name.clone());
-                (job.pre_deploy, job.schedule) = (spec.pre_deploy, spec.schedule.clone());
+                job.project = project.name.clone();
+                job.service = service.name.clone();
+                job.name = name.clone();
+                job.pre_deploy = spec.pre_deploy;
+                job.schedule = spec.schedule.clone();
+
                 job.timezone = spec.timezone.as_deref().unwrap_or("UTC").to_owned();
                 job.overlap = spec.overlap.as_str().to_owned();
                 job.catch_up = if spec.catch_up { CatchUp::Latest } else { CatchUp::None }.into();

@@ -1,5 +1,5 @@
-//! The server side of hosting. One module is one feature, with its logic, routes and background task. `live` holds
-//! the hosts' connections, `services` decides what they run, and `hosts` speaks the protocol with them.
+//! The server side of hosting. Each module is one feature, with its logic, routes and background task. `live` tracks
+//! host connections, `services` decides what hosts run, and `hosts` implements the host protocol.
 
 mod alerts;
 mod availability;
@@ -30,7 +30,7 @@ use store::{Store, StoreError};
 use utoipa_axum::router::OpenApiRouter;
 
 pub use context::Context;
-use hosts::install::Agents;
+use hosts::install::AgentBinaries;
 pub use hosts::routes::host_endpoint;
 pub use registry::registry_endpoint;
 pub use scheduler::failover::Timers;
@@ -61,7 +61,7 @@ pub fn api() -> OpenApiRouter<Context> {
 #[derive(Debug, Clone)]
 pub struct Runtime {
     services: Arc<Services>,
-    agents: Arc<Agents>,
+    agents: Arc<AgentBinaries>,
     backups: Arc<volumes::Backups>,
     blobs: FileBlobs,
     uploads: Arc<registry::Uploads>,
@@ -84,7 +84,7 @@ impl Runtime {
             backups: Arc::new(volumes::Backups::open(&blobs)),
             blobs,
             uploads: Arc::default(),
-            agents: Arc::new(Agents::new(data_dir, ranges.networks)),
+            agents: Arc::new(AgentBinaries::new(data_dir, ranges.networks)),
         })
     }
 
@@ -120,7 +120,7 @@ impl Runtime {
 
     /// Waits until every host has disconnected.
     pub async fn disconnected(&self) {
-        self.services.live.all_gone().await;
+        self.services.live.wait_until_disconnected().await;
     }
 
     /// Stores the latest points of the usage charts.
@@ -129,7 +129,7 @@ impl Runtime {
     }
 
     /// Counts hosts, services and deployments by state.
-    pub async fn metrics(&self) -> Result<metrics::Hosting, StoreError> {
-        metrics::Hosting::look(&self.services).await
+    pub async fn metrics(&self) -> Result<metrics::HostingMetrics, StoreError> {
+        metrics::HostingMetrics::collect(&self.services).await
     }
 }

@@ -14,30 +14,30 @@ use std::time::Duration;
 
 use host_proto::desired::DesiredState;
 use host_proto::id::HostId;
-use host_proto::message::{DockerFacts, Facts, LeftVolume, Metrics, ToAgent};
+use host_proto::message::{DockerFacts, Facts, Metrics, OrphanedVolume, ToAgent};
 use host_proto::report::{ItemResult, ReplicaReport};
-use host_proto::server::{Admission, Pace};
+use host_proto::server::{Admission, HostRateLimiter};
 use host_proto::stream::{Reset, Stream};
 use host_proto::{Frame, Moment, ToServer};
 use model::UnixMillis;
 use model::hosting::Subnet;
 use scheduler::failover::{Monitor, Timers};
-use scheduler::{Closed, Drained, Presence, Routes, Taken};
+use scheduler::{Drained, IsolatedNetworks, OccupiedSubnet, Presence, Routes};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-pub(crate) use self::known::Ways;
-use self::known::{Asked, Known, Own};
+pub(crate) use self::known::DepartingReplicas;
+use self::known::{AssignedReplicas, HostTracker, SentState};
 use server_base::charts::Chart;
 use server_base::events::Hub;
 use server_base::lock;
 
-/// So many messages of others wait for a connection at most.
-const ERRANDS: usize = 256;
-/// The most exec sessions and tunnel connections on all hosts together.
-const STREAMS: usize = 512;
+/// Capacity of a connection's command queue.
+const COMMAND_QUEUE_CAPACITY: usize = 256;
+/// Maximum number of exec sessions and tunnel connections across all hosts.
+const MAX_STREAMS: usize = 512;
 
-/// Who is connected, and what is known of hosts while the server runs.
+/// Connections and in-memory state of all hosts.
 #[derive(Debug)]
 pub(crate) struct LiveHosts {
     hosts: Mutex<BTreeMap<HostId, Entry>>,
@@ -47,7 +47,7 @@ pub(crate) struct LiveHosts {
     pub(crate) usage: Mutex<usage::Rates>,
     /// Usage over time, by host or service ID.
     pub(crate) chart: Chart<usage::Values>,
-    /// A connection ended.
+    /// Notified when a connection ends.
     ended: Notify,
     pub(crate) upgrade_started: Notify,
     pub(crate) stream_slots: Arc<Semaphore>,
@@ -56,47 +56,48 @@ pub(crate) struct LiveHosts {
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) admission: Admission,
-    /// How often it may connect: each connection is written down.
-    pub(crate) connects: Pace,
-    /// How many lines of its own it may add, and how many it could not since the last that it could.
-    pub(crate) lines: Pace,
-    pub(crate) missed: u64,
+    /// Rate limit for connection attempts, each of which causes a database write.
+    pub(crate) connect_limiter: HostRateLimiter,
+    /// Rate limit for the host's log lines, and the number of lines dropped since the last accepted one.
+    pub(crate) log_limiter: HostRateLimiter,
+    pub(crate) dropped_log_lines: u64,
     pub(crate) link: Option<Link>,
-    /// Somebody who says to be this host is being looked at.
-    pub(crate) deciding: bool,
-    pub(crate) ended: Option<Instant>,
-    /// Starts the failover clock of a host whose last connection predates this server or its current machine.
+    /// An admission probe is in progress for a machine that claims to be this host.
+    pub(crate) probing: bool,
+    pub(crate) disconnected_at: Option<Instant>,
+    /// Starts the failover timer of a host whose last connection predates this server or its current machine.
     awaited_since: Option<Instant>,
-    /// The last machine that was refused as a copy of this host.
+    /// The last machine that was refused as a clone of this host.
     pub(crate) refused_clone: Option<(IpAddr, Instant)>,
-    pub(crate) known: Known,
+    pub(crate) state: HostTracker,
     /// The features in the hello of this connection, once its reports are stored.
     pub(crate) features: Option<Vec<String>>,
 }
 
-/// A connection.
+/// Handle to a host's connection task.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
-    /// Counts connections of this server.
+    /// Sequence number of the connection on this server.
     pub(crate) number: u64,
-    pub(crate) errands: mpsc::Sender<Errand>,
-    /// The state of the host may be another.
+    pub(crate) commands: mpsc::Sender<LinkCommand>,
+    /// Notified when the host's desired state may have changed.
     pub(crate) changed: Arc<Notify>,
     pub(crate) connected_at: UnixMillis,
-    pub(crate) heard: Heard,
+    pub(crate) last_seen: LastSeen,
     pub(crate) address: IpAddr,
 }
 
-/// When a connection last brought anything. Its task notes that for every message, so it takes no lock that all share.
+/// Time of a connection's last activity. Atomic, because it is updated for every message and must not take the shared
+/// lock.
 #[derive(Debug, Clone)]
-pub(crate) struct Heard(Arc<AtomicI64>);
+pub(crate) struct LastSeen(Arc<AtomicI64>);
 
-impl Heard {
+impl LastSeen {
     pub(crate) fn new(at: UnixMillis) -> Self {
         Self(Arc::new(AtomicI64::new(at.0)))
     }
 
-    pub(crate) fn note(&self, at: UnixMillis) {
+    pub(crate) fn record(&self, at: UnixMillis) {
         self.0.store(at.0, Ordering::Relaxed);
     }
 
@@ -105,38 +106,38 @@ impl Heard {
     }
 }
 
-/// What others want of a connection.
+/// A command for a connection task.
 #[derive(Debug)]
-pub(crate) enum Errand {
-    /// Send this; answers with its id go to the sender until it is dropped.
-    Ask(Box<Frame<ToAgent>>, Option<mpsc::Sender<ToServer>>),
-    /// Send this `exec_open` or `tcp_open` with the ID of a new stream.
+pub(crate) enum LinkCommand {
+    /// Sends a request. Responses go to the sender until its receiver is dropped.
+    Request(Box<Frame<ToAgent>>, Option<mpsc::Sender<ToServer>>),
+    /// Sends an `exec_open` or `tcp_open` message with the ID of a new stream.
     OpenStream(Box<ToAgent>, oneshot::Sender<Result<Stream, Reset>>),
-    /// Is it still there?
+    /// Checks whether the connection is alive.
     Probe(oneshot::Sender<bool>),
-    /// A newer connection took its place.
+    /// A newer connection replaced this one.
     Replaced,
     /// The host was removed.
     Removed(String),
 }
 
-/// A host as others see it now.
+/// A snapshot of a host's in-memory state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Look {
-    /// Whether it is connected, or was a moment ago.
+pub(crate) struct LiveHostStatus {
+    /// Whether the host is connected or disconnected only recently.
     pub(crate) online: bool,
     pub(crate) connected_at: Option<UnixMillis>,
-    /// When its connection last brought anything.
-    pub(crate) heard_at: Option<UnixMillis>,
+    /// Time of the connection's last activity.
+    pub(crate) last_seen: Option<UnixMillis>,
     pub(crate) address: Option<IpAddr>,
     pub(crate) items: Vec<ItemResult>,
-    /// The number of the state that it applied.
+    /// The applied generation.
     pub(crate) generation: u64,
     pub(crate) in_sync: bool,
-    /// Replicas that it has and nobody knows.
+    /// Number of replicas on the host that the server does not know.
     pub(crate) unknown: usize,
     pub(crate) metrics: Option<Metrics>,
-    /// The engine of a host that is connected; `None` while none answers.
+    /// The connected host's container engine; `None` while it is unreachable.
     pub(crate) engine: Option<DockerFacts>,
     pub(crate) cpu_used: Option<f64>,
     pub(crate) skew_ms: Option<i64>,
@@ -144,20 +145,20 @@ pub(crate) struct Look {
     pub(crate) alerts: Vec<String>,
 }
 
-/// What decisions look at of a host.
+/// The in-memory host state that the scheduler uses.
 #[derive(Debug, Clone)]
-pub(crate) struct ForDecisions {
+pub(crate) struct SchedulerInputs {
     pub(crate) presence: Presence,
-    /// It is connected, and no container engine answers there.
+    /// The host is connected, but its container engine is unreachable.
     pub(crate) engine_down: bool,
     pub(crate) items: Vec<ItemResult>,
     pub(crate) routes: Routes,
-    pub(crate) closed: Closed,
+    pub(crate) isolated: IsolatedNetworks,
     pub(crate) drained: Drained,
     pub(crate) foreign_ports: BTreeSet<u16>,
-    pub(crate) taken: Arc<[Taken]>,
+    pub(crate) taken: Arc<[OccupiedSubnet]>,
     pub(crate) refused: Vec<Subnet>,
-    /// Containers that it has and nobody knows.
+    /// Number of containers on the host that the server does not know.
     pub(crate) unknown: usize,
 }
 
@@ -168,7 +169,7 @@ impl Default for LiveHosts {
             started: Instant::now(),
             ended: Notify::new(),
             upgrade_started: Notify::new(),
-            stream_slots: Arc::new(Semaphore::new(STREAMS)),
+            stream_slots: Arc::new(Semaphore::new(MAX_STREAMS)),
             timers: Timers::default(),
             monitor: Mutex::default(),
             usage: Mutex::default(),
@@ -178,20 +179,20 @@ impl Default for LiveHosts {
 }
 
 impl LiveHosts {
-    /// A host as it is now.
-    pub(crate) fn look(&self, id: &HostId) -> Look {
+    /// Returns a snapshot of a host's state.
+    pub(crate) fn status(&self, id: &HostId) -> LiveHostStatus {
         let hosts = lock(&self.hosts);
         let Some(entry) = hosts.get(id) else {
-            return Look::default();
+            return LiveHostStatus::default();
         };
         let (generation, in_sync) =
-            (entry.known.generation(), entry.link.is_some() && entry.known.is_in_sync());
-        let Known { items, unknown, metrics, engine, cpu_used, skew_ms, degraded, alerts, .. } =
-            entry.known.clone();
-        Look {
+            (entry.state.generation(), entry.link.is_some() && entry.state.is_in_sync());
+        let HostTracker { items, unknown, metrics, engine, cpu_used, skew_ms, degraded, alerts, .. } =
+            entry.state.clone();
+        LiveHostStatus {
             online: entry.is_online(self.timers),
             connected_at: entry.link.as_ref().map(|link| link.connected_at),
-            heard_at: entry.link.as_ref().map(|link| link.heard.at()),
+            last_seen: entry.link.as_ref().map(|link| link.last_seen.at()),
             address: entry.link.as_ref().map(|link| link.address),
             items,
             generation,
@@ -206,12 +207,12 @@ impl LiveHosts {
         }
     }
 
-    /// Whether a host can be told anything.
+    /// Returns whether a host is online, expected to reconnect, or offline.
     pub(crate) fn presence(&self, id: &HostId) -> Presence {
         self.presence_of(lock(&self.hosts).get(id))
     }
 
-    /// Whether a host is connected and has no container engine that answers.
+    /// Whether a host is connected but its container engine is unreachable.
     pub(crate) fn is_without_engine(&self, id: &HostId) -> bool {
         lock(&self.hosts).get(id).is_some_and(Entry::is_without_engine)
     }
@@ -219,57 +220,57 @@ impl LiveHosts {
     fn presence_of(&self, entry: Option<&Entry>) -> Presence {
         match entry.is_some_and(|it| it.is_online(self.timers)) {
             true => Presence::Online,
-            // The clocks start when the server is up (OFF-4).
+            // The timers start at server startup (OFF-4).
             false if self.uptime() < self.timers.offline_after => Presence::Awaited,
-            false => Presence::Gone,
+            false => Presence::Offline,
         }
     }
 
-    /// What decisions look at of a host.
-    pub(crate) fn for_decisions(&self, id: &HostId) -> ForDecisions {
+    /// Returns the host state that the scheduler uses.
+    pub(crate) fn scheduler_inputs(&self, id: &HostId) -> SchedulerInputs {
         let hosts = lock(&self.hosts);
         let entry = hosts.get(id);
-        let nothing = Known::default();
-        let known = entry.map_or(&nothing, |entry| &entry.known);
-        let Known { items, routes, closed, drained, foreign_ports, taken, refused, .. } = known;
-        ForDecisions {
+        let empty = HostTracker::default();
+        let host_state = entry.map_or(&empty, |entry| &entry.state);
+        let HostTracker { items, routes, isolated, drained, foreign_ports, taken, refused, .. } = host_state;
+        SchedulerInputs {
             presence: self.presence_of(entry),
             engine_down: entry.is_some_and(Entry::is_without_engine),
             items: items.clone(),
             routes: routes.clone(),
-            closed: closed.clone(),
+            isolated: isolated.clone(),
             drained: drained.clone(),
             foreign_ports: foreign_ports.clone(),
             taken: taken.clone(),
             refused: refused.clone(),
-            unknown: known.unknown.len(),
+            unknown: host_state.unknown.len(),
         }
     }
 
-    /// The engine of a host makes no network with this block.
-    pub(crate) fn refuses(&self, id: &HostId, block: Subnet) {
+    /// Records that a host's engine refused to create a network with this subnet.
+    pub(crate) fn record_refused_subnet(&self, id: &HostId, block: Subnet) {
         self.with(id, |entry| {
-            let refused = &mut entry.known.refused;
+            let refused = &mut entry.state.refused;
             refused.retain(|it| *it != block);
             refused.push(block);
         });
     }
 
-    /// How many replicas a host has that nobody knows.
+    /// Returns the number of replicas on a host that the server does not know.
     pub(crate) fn unknown(&self, id: &HostId) -> usize {
-        lock(&self.hosts).get(id).map_or(0, |entry| entry.known.unknown.len())
+        lock(&self.hosts).get(id).map_or(0, |entry| entry.state.unknown.len())
     }
 
-    /// The addresses of those replicas.
+    /// Returns the addresses of a host's unknown replicas.
     pub(crate) fn unknown_addresses(&self, id: &HostId) -> Vec<std::net::Ipv4Addr> {
         let hosts = lock(&self.hosts);
-        let all = hosts.get(id).into_iter().flat_map(|entry| entry.known.unknown.values().flatten());
+        let all = hosts.get(id).into_iter().flat_map(|entry| entry.state.unknown.values().flatten());
         all.filter_map(|ip| if let std::net::IpAddr::V4(ip) = ip { Some(*ip) } else { None }).collect()
     }
 
-    /// The volumes that a host said it has beside those of its state; `None` until it says which.
-    pub(crate) fn left_volumes(&self, id: &HostId) -> Option<Arc<[LeftVolume]>> {
-        lock(&self.hosts).get(id)?.known.left_volumes.clone()
+    /// Returns the volumes that a host reported beyond those in its desired state; `None` until it reports them.
+    pub(crate) fn left_volumes(&self, id: &HostId) -> Option<Arc<[OrphanedVolume]>> {
+        lock(&self.hosts).get(id)?.state.left_volumes.clone()
     }
 
     /// How long the server has been up.
@@ -282,15 +283,15 @@ impl LiveHosts {
         Moment(u64::try_from(self.uptime().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Whether a host may connect once more now.
+    /// Applies the connection rate limit. Returns whether the host may connect.
     pub(crate) fn may_connect(&self, id: &HostId) -> bool {
         let now = self.now();
         self.with(id, |entry| {
-            let may = entry.connects.left(now) > 0;
-            if may {
-                entry.connects.take(now, 1);
+            let is_allowed = entry.connect_limiter.available(now) > 0;
+            if is_allowed {
+                entry.connect_limiter.take(now, 1);
             }
-            may
+            is_allowed
         })
     }
 
@@ -300,64 +301,71 @@ impl LiveHosts {
         hosts.iter().filter(|(_, entry)| entry.link.is_some()).map(|(id, _)| id.clone()).collect()
     }
 
-    /// Tells a connected host's connection that its state may be another.
+    /// Notifies a host's connection that its desired state may have changed.
     pub(crate) fn state_changed(&self, id: &HostId) {
         if let Some(link) = lock(&self.hosts).get(id).and_then(|entry| entry.link.as_ref()) {
             link.changed.notify_one();
         }
     }
 
-    /// Gives a connection something to do; whether there is one that has room for it.
-    pub(crate) fn errand(&self, id: &HostId, errand: Errand) -> bool {
+    /// Queues a command for a host's connection. Returns `false` if there is none or its queue is full.
+    pub(crate) fn send_command(&self, id: &HostId, errand: LinkCommand) -> bool {
         let hosts = lock(&self.hosts);
         let link = hosts.get(id).and_then(|entry| entry.link.as_ref());
-        link.is_some_and(|link| link.errands.try_send(errand).is_ok())
+        link.is_some_and(|link| link.commands.try_send(errand).is_ok())
     }
 
-    /// A state is on its way to a host; not so when a newer connection took the place of this one.
-    pub(crate) fn sends(&self, id: &HostId, number: u64, state: &DesiredState, ways: Ways) -> bool {
-        let asked = Asked::of(state, ways);
-        self.of_newest(id, number, |known| known.asks(asked)).is_some()
-    }
-
-    /// Changes what is known of a host, unless a newer connection took the place of this one.
-    pub(crate) fn of_newest<T>(
+    /// Records that a state is being sent to a host. Returns `false` if a newer connection has replaced this one.
+    pub(crate) fn record_sent(
         &self,
         id: &HostId,
         number: u64,
-        change: impl FnOnce(&mut Known) -> T,
+        state: &DesiredState,
+        departing: DepartingReplicas,
+    ) -> bool {
+        let sent = SentState::of(state, departing);
+        self.with_current_connection(id, number, |host_state| host_state.record_sent(sent)).is_some()
+    }
+
+    /// Updates a host's state, unless a newer connection has replaced this one.
+    pub(crate) fn with_current_connection<T>(
+        &self,
+        id: &HostId,
+        number: u64,
+        change: impl FnOnce(&mut HostTracker) -> T,
     ) -> Option<T> {
         let mut hosts = lock(&self.hosts);
         let entry = hosts.get_mut(id).filter(|entry| entry.is_newest(number))?;
-        Some(change(&mut entry.known))
+        Some(change(&mut entry.state))
     }
 
-    /// Changes what is known of a host.
+    /// Updates a host's entry, creating it if necessary.
     pub(crate) fn with<T>(&self, id: &HostId, change: impl FnOnce(&mut Entry) -> T) -> T {
         let now = self.now();
         change(lock(&self.hosts).entry(id.clone()).or_insert_with(|| Entry::new(now)))
     }
 
-    /// A connection begins; what it listens to.
-    pub(crate) fn begin(&self, id: &HostId, link: LinkStart) -> Tasks {
-        let (errands, queue) = mpsc::channel(ERRANDS);
+    /// Registers a connection and returns its receivers.
+    pub(crate) fn register_connection(&self, id: &HostId, link: LinkStart) -> LinkReceivers {
+        let (commands, queue) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let changed = Arc::new(Notify::new());
-        let LinkStart { number, connected_at, heard, address, engine } = link;
+        let LinkStart { number, connected_at, last_seen, address, engine } = link;
         self.with(id, |entry| {
-            entry.known.engine = engine;
+            entry.state.engine = engine;
             let changed = changed.clone();
-            let old = entry.link.replace(Link { number, errands, changed, connected_at, heard, address });
+            let old =
+                entry.link.replace(Link { number, commands, changed, connected_at, last_seen, address });
             if let Some(old) = old {
-                let _ = old.errands.try_send(Errand::Replaced);
+                let _ = old.commands.try_send(LinkCommand::Replaced);
             }
-            entry.ended = None;
+            entry.disconnected_at = None;
             entry.features = None;
         });
-        Tasks { errands: queue, changed }
+        LinkReceivers { commands: queue, changed }
     }
 
     /// Waits until no host is connected.
-    pub(crate) async fn all_gone(&self) {
+    pub(crate) async fn wait_until_disconnected(&self) {
         loop {
             let ended = self.ended.notified();
             if self.connected().is_empty() {
@@ -367,63 +375,72 @@ impl LiveHosts {
         }
     }
 
-    /// A connection ended on which nothing was heard since then; whether it was the newest of its host.
-    pub(crate) fn end(&self, id: &HostId, number: u64, silent_since: Instant) -> bool {
+    /// Unregisters a connection whose last activity was at `last_activity`. Returns whether it was the host's newest.
+    pub(crate) fn unregister_connection(&self, id: &HostId, number: u64, last_activity: Instant) -> bool {
         let newest = self.with(id, |entry| {
             let newest = entry.is_newest(number);
             if newest {
                 entry.link = None;
-                entry.ended = Some(silent_since);
+                entry.disconnected_at = Some(last_activity);
                 entry.admission.disconnected();
             }
             newest
         });
-        // Kept for one who is about to wait.
+        // `notify_one` stores a permit for a task that is about to wait.
         self.ended.notify_one();
         newest
     }
 
-    /// A host was removed: nothing is known of it any more.
+    /// Drops a removed host's state and closes its connection.
     pub(crate) fn forget(&self, id: &HostId, reason: &str) {
         if let Some(entry) = lock(&self.hosts).remove(id) {
-            entry.dismiss(reason);
+            entry.disconnect(reason);
         }
     }
 
-    /// What of a host's reports is news.
-    pub(crate) fn news<'a>(&self, id: &HostId, reports: &'a [ReplicaReport]) -> Vec<&'a ReplicaReport> {
+    /// Returns the reports that differ from the cached ones.
+    pub(crate) fn changed_reports<'a>(
+        &self,
+        id: &HostId,
+        reports: &'a [ReplicaReport],
+    ) -> Vec<&'a ReplicaReport> {
         self.with(id, |entry| {
-            let known = &entry.known.reports;
-            reports.iter().filter(|it| known.get(&it.replica_id) != Some(*it)).collect()
+            let host_state = &entry.state.reports;
+            reports.iter().filter(|it| host_state.get(&it.replica_id) != Some(*it)).collect()
         })
     }
 
-    /// Keeps reports of a host's own replicas, and none of others.
-    pub(crate) fn keep_reports(&self, id: &HostId, own: &Own, news: &[ReplicaReport]) {
+    /// Caches reports, keeping only those of replicas assigned to the host.
+    pub(crate) fn cache_reports(
+        &self,
+        id: &HostId,
+        assigned: &AssignedReplicas,
+        changed_reports: &[ReplicaReport],
+    ) {
         self.with(id, |entry| {
-            let known = &mut entry.known.reports;
-            known.extend(news.iter().map(|it| (it.replica_id.clone(), it.clone())));
-            known.retain(|replica, _| own.contains_key(replica));
+            let host_state = &mut entry.state.reports;
+            host_state.extend(changed_reports.iter().map(|it| (it.replica_id.clone(), it.clone())));
+            host_state.retain(|replica, _| assigned.contains_key(replica));
         });
     }
 }
 
-/// What a connection listens to.
+/// The receiving ends of a connection's channels.
 #[derive(Debug)]
-pub(crate) struct Tasks {
-    pub(crate) errands: mpsc::Receiver<Errand>,
-    /// The state of the host may be another: kept for one who is about to wait, and never lost in a full queue.
+pub(crate) struct LinkReceivers {
+    pub(crate) commands: mpsc::Receiver<LinkCommand>,
+    /// Notified when the desired state may have changed. Unlike a queued command, it cannot be lost to a full queue.
     pub(crate) changed: Arc<Notify>,
 }
 
-/// What is known of a connection at its beginning.
+/// Initial state of a connection.
 #[derive(Debug, Clone)]
 pub(crate) struct LinkStart {
     pub(crate) number: u64,
     pub(crate) connected_at: UnixMillis,
-    pub(crate) heard: Heard,
+    pub(crate) last_seen: LastSeen,
     pub(crate) address: IpAddr,
-    /// The engine, as its hello says.
+    /// The engine reported in the hello.
     pub(crate) engine: Option<DockerFacts>,
 }
 
@@ -431,14 +448,14 @@ impl Entry {
     fn new(now: Moment) -> Self {
         Self {
             admission: Admission::default(),
-            connects: Pace::of_connects(now),
-            lines: Pace::of_host_log(now),
-            missed: 0,
+            connect_limiter: HostRateLimiter::for_connects(now),
+            log_limiter: HostRateLimiter::for_host_log(now),
+            dropped_log_lines: 0,
             link: None,
-            deciding: false,
-            ended: None,
+            probing: false,
+            disconnected_at: None,
             awaited_since: None,
-            known: Known::default(),
+            state: HostTracker::default(),
             features: None,
             refused_clone: None,
         }
@@ -448,24 +465,25 @@ impl Entry {
         self.link.as_ref().is_some_and(|link| link.number == number)
     }
 
-    fn dismiss(self, reason: &str) {
+    fn disconnect(self, reason: &str) {
         if let Some(link) = self.link {
-            let _ = link.errands.try_send(Errand::Removed(reason.to_owned()));
+            let _ = link.commands.try_send(LinkCommand::Removed(reason.to_owned()));
         }
     }
 
     fn is_without_engine(&self) -> bool {
-        self.link.is_some() && self.known.engine.is_none()
+        self.link.is_some() && self.state.engine.is_none()
     }
 
     fn is_online(&self, timers: Timers) -> bool {
-        self.link.is_some() || self.ended.is_some_and(|ended| ended.elapsed() < timers.offline_after)
+        self.link.is_some()
+            || self.disconnected_at.is_some_and(|ended| ended.elapsed() < timers.offline_after)
     }
 }
 
-/// Tells those who look at a host that it changed, and once more when a host that stays silent is offline. This holds
-/// nothing of a server that stops meanwhile but its hub.
-pub(crate) fn tell_of_silence(hub: &Arc<Hub>, id: &HostId, offline_at: Instant) {
+/// Notifies subscribers that a host changed, and again at `offline_at`, when it counts as offline. The spawned task
+/// holds only the hub, so it keeps nothing else alive after shutdown.
+pub(crate) fn notify_now_and_when_offline(hub: &Arc<Hub>, id: &HostId, offline_at: Instant) {
     hub.hosts_changed([id.to_string()]);
     let (hub, id) = (hub.clone(), id.to_string());
     tokio::spawn(async move {
@@ -474,7 +492,7 @@ pub(crate) fn tell_of_silence(hub: &Arc<Hub>, id: &HostId, offline_at: Instant) 
     });
 }
 
-/// Blocks of addresses that a host uses itself, as far as its own addresses tell: networks of ours keep off them.
+/// Estimates a host's local subnets from its addresses, so that container networks avoid them.
 pub(crate) fn local_subnets(facts: &Facts) -> Vec<Subnet> {
     let addresses = facts.private_ips.iter().chain(&facts.public_ips);
     addresses

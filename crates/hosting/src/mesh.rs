@@ -27,7 +27,7 @@ async fn health(services: &Services) -> Result<Mesh, StoreError> {
     let (hosts, topology) = (services.store.mesh_hosts().await?, services.topology.get());
     let members = hosts.iter().map(|it| &it.host).filter(|it| topology.is_member(&it.id));
     let members: Members<'_> = members
-        .map(|it| (&it.id, Member { name: &it.name, online: services.live.look(&it.id).online }))
+        .map(|it| (&it.id, Member { name: &it.name, online: services.live.status(&it.id).online }))
         .collect();
     let hosts = hosts.iter().map(|it| host_health(services, it, &members, &topology)).collect();
     Ok(Mesh { range: services.mesh.to_string(), mtu: topology.mtu(), hosts })
@@ -40,7 +40,7 @@ fn host_health(
     topology: &Topology,
 ) -> MeshHost {
     let host = &stored.host;
-    let live = services.live.look(&host.id);
+    let live = services.live.status(&host.id);
     let metrics = live.metrics.filter(|_| live.online);
     let netd_down = metrics.as_ref().is_some_and(|it| it.mesh.is_none());
     let mut status = metrics.and_then(|it| it.mesh).unwrap_or_default();
@@ -56,7 +56,7 @@ fn host_health(
             status
                 .problems
                 .extend(netd_down.then(|| "netd is not running; see `journalctl -u muster-netd`".to_owned()));
-            let unrouted = stored.segments.iter().filter(|it| topology.lacks_alias(&it.place.id));
+            let unrouted = stored.segments.iter().filter(|it| topology.lacks_alias(&it.network.id));
             status.problems.extend(unrouted.map(|it| {
                 format!("no subnet is left to route network {}; enlarge --network-range", it.name)
             }));
@@ -65,8 +65,8 @@ fn host_health(
     status.problems.extend(clones::problem(services, &host.id));
     let network = |it: &stored::Segment| MeshNetwork {
         name: it.name.clone(),
-        subnet: it.place.subnet.to_string(),
-        mesh_subnet: topology.routed_subnet(&it.place.id).map(|it| it.to_string()),
+        subnet: it.network.subnet.to_string(),
+        mesh_subnet: topology.routed_subnet(&it.network.id).map(|it| it.to_string()),
     };
     let mut links: Vec<_> =
         status.links.iter().filter_map(|it| Some(link(it, members.get(&it.host_id)?))).collect();

@@ -1,91 +1,92 @@
-//! What is counted of hosts and what runs on them: by state, never by name.
+//! Metrics for hosts and their workloads, labelled by state and never by name.
 
 use std::sync::atomic::Ordering;
 
 use scheduler::Presence;
-use store::{ServiceMark, StoreError};
+use store::{ServiceCounts, StoreError};
 
 use crate::services::Services;
 
 /// The end of the year 9999, which stands for no expiry in X.509.
 const NO_EXPIRY: u64 = 253_402_300_799;
 
-/// Words for states, each with a number.
-type Counted<const N: usize> = [(&'static str, u64); N];
+/// Counts by label value.
+type LabelledCounts<const N: usize> = [(&'static str, u64); N];
 
-/// What is gathered of hosts and services.
+/// A snapshot of the host and service metrics.
 #[derive(Debug)]
-pub struct Hosting {
+pub struct HostingMetrics {
     /// Hosts by state.
-    pub hosts: Counted<3>,
+    pub hosts: LabelledCounts<3>,
     /// Hosts that wait for an operator after a restore.
     pub adopting: u64,
     /// Connected hosts whose engine is down.
     pub without_engine: u64,
     /// Services by state.
-    pub services: Counted<5>,
+    pub services: LabelledCounts<5>,
     /// Desired replicas.
-    pub wanted: u64,
+    pub desired: u64,
     /// Ready replicas.
     pub ready: u64,
     /// Finished deployments by outcome.
-    pub deployments: Counted<2>,
+    pub deployments: LabelledCounts<2>,
     /// The earliest expiry among the served certificates of each source, in Unix seconds.
-    pub certificate_ends: Counted<2>,
+    pub certificate_expiry: LabelledCounts<2>,
 }
 
-impl Hosting {
-    /// Looks at what is stored and at what is connected.
-    pub(crate) async fn look(services: &Services) -> Result<Self, StoreError> {
-        let (marks, live) = (services.store.host_marks().await?, &services.live);
+impl HostingMetrics {
+    /// Collects the metrics from the store and the live connections.
+    pub(crate) async fn collect(services: &Services) -> Result<Self, StoreError> {
+        let (marks, live) = (services.store.host_summaries().await?, &services.live);
         let presences: Vec<Presence> = marks.iter().map(|mark| live.presence(&mark.id)).collect();
         let (mut online, mut offline, mut joining) = (0, 0, 0);
         for (mark, presence) in marks.iter().zip(&presences) {
-            *match (presence, mark.was_here) {
+            *match (presence, mark.has_connected) {
                 (Presence::Online, _) => &mut online,
                 (_, true) => &mut offline,
                 (_, false) => &mut joining,
             } += 1;
         }
-        let blind = |id| live.presence(id) != Presence::Online || live.is_without_engine(id);
+        let is_unobservable = |id| live.presence(id) != Presence::Online || live.is_without_engine(id);
         let (mut wanted, mut ready) = (0, 0);
-        let words = ["working", "degraded", "failed", "stranded", "stopped"];
-        let mut states = words.map(|word| (word, 0));
-        for mark in services.store.service_marks().await?.values() {
-            let known = mark.on.iter().filter(|(host, _)| !blind(host));
-            let works: u32 = known.map(|(_, (_, ready))| ready).sum();
-            wanted += u64::from(mark.wanted);
-            ready += u64::from(works.min(mark.wanted));
-            let state = state(mark, works, mark.on.keys().all(blind));
-            states.iter_mut().filter(|(word, _)| *word == state).for_each(|(_, count)| *count += 1);
+        let labels = ["working", "degraded", "failed", "stranded", "stopped"];
+        let mut states = labels.map(|label| (label, 0));
+        for mark in services.store.service_counts().await?.values() {
+            let observable = mark.by_host.iter().filter(|(host, _)| !is_unobservable(host));
+            let working: u32 = observable.map(|(_, (_, ready))| ready).sum();
+            wanted += u64::from(mark.desired);
+            ready += u64::from(working.min(mark.desired));
+            let state = service_state(mark, working, mark.by_host.keys().all(is_unobservable));
+            states.iter_mut().filter(|(label, _)| *label == state).for_each(|(_, count)| *count += 1);
         }
-        let ended = &services.ended;
+        let outcomes = &services.outcomes;
         let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
         let without_engine = marks.iter().filter(|mark| live.is_without_engine(&mark.id)).count();
         let ingress = services.ingress.snapshot().await?;
-        let first_end = |(source, is_acme)| {
+        let earliest_expiry = |(source, is_acme)| {
             let served = ingress.served().filter(|it| it.acme_directory.is_some() == is_acme);
             (source, served.map(|it| it.not_after.0.unsigned_abs() / 1000).min().unwrap_or(NO_EXPIRY))
         };
         Ok(Self {
-            certificate_ends: [("acme", true), ("uploaded", false)].map(first_end),
+            certificate_expiry: [("acme", true), ("uploaded", false)].map(earliest_expiry),
             hosts: [("online", online), ("offline", offline), ("joining", joining)],
             adopting: marks.iter().filter(|mark| mark.adopting).count() as u64,
             without_engine: without_engine as u64,
             services: states,
-            wanted,
+            desired: wanted,
             ready,
-            deployments: [("done", count(&ended.done)), ("rolled_back", count(&ended.rolled_back))],
+            deployments: [("done", count(&outcomes.done)), ("rolled_back", count(&outcomes.rolled_back))],
         })
     }
 }
 
-/// The word for a service of which so many replicas work. `blind`: of none of its hosts is known what runs there.
-fn state(mark: &ServiceMark, works: u32, blind: bool) -> &'static str {
-    match (mark.wanted, works) {
+/// Returns the state label for a service with `working` working replicas. `is_unobservable` means that none of its
+/// hosts can report.
+fn service_state(mark: &ServiceCounts, working: u32, is_unobservable: bool) -> &'static str {
+    match (mark.desired, working) {
         (0, _) => "stopped",
-        (wanted, works) if works >= wanted => "working",
-        (_, 0) if blind && !mark.on.is_empty() => "stranded",
+        (wanted, working) if working >= wanted => "working",
+        (_, 0) if is_unobservable && !mark.by_host.is_empty() => "stranded",
         (_, 0) => "failed",
         _ => "degraded",
     }
@@ -96,21 +97,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_called_by_what_is_known_of_its_replicas() {
-        let on = |wanted, hosts: &[&str]| ServiceMark {
-            wanted,
-            on: hosts.iter().map(|host| (host.parse().unwrap(), (1, 1))).collect(),
+    fn service_state_follows_known_replica_states() {
+        let on = |wanted, hosts: &[&str]| ServiceCounts {
+            desired: wanted,
+            by_host: hosts.iter().map(|host| (host.parse().unwrap(), (1, 1))).collect(),
         };
-        for (mark, works, blind, word) in [
+        for (mark, working, is_unobservable, label) in [
             (on(0, &[]), 0, true, "stopped"),
             (on(2, &["hst_1", "hst_2"]), 2, false, "working"),
             (on(2, &["hst_1", "hst_2"]), 1, false, "degraded"),
             (on(2, &["hst_1"]), 0, false, "failed"),
             (on(2, &["hst_1"]), 0, true, "stranded"),
-            // One that never came to serve is on no host.
+            // A service that never started serving is on no host.
             (on(2, &[]), 0, true, "failed"),
         ] {
-            assert_eq!(state(&mark, works, blind), word, "{mark:?}");
+            assert_eq!(service_state(&mark, working, is_unobservable), label, "{mark:?}");
         }
     }
 }

@@ -13,22 +13,22 @@ mod routes;
 use std::time::Duration;
 
 use server_base::clock;
-use store::hosting::registry::{Garbage, Keep};
+use store::hosting::registry::{Garbage, RetentionPolicy};
 use store::{AuditEntry, StoreError};
 
 pub(crate) use blobs::Uploads;
 pub use distribution::registry_endpoint;
-pub(crate) use pull::names;
+pub(crate) use pull::mentions_repository;
 pub(crate) use routes::router;
 
 use crate::Context;
 
-/// How long an image or layer is kept before something must refer to it.
+/// Grace period before an unreferenced image or layer is collected.
 const GRACE: Duration = Duration::from_hours(24);
 
 /// The registry's host and port.
 pub(crate) fn address(context: &Context) -> &str {
-    let url = &context.about.public_url;
+    let url = &context.info.public_url;
     let rest = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
     rest.split('/').next().unwrap_or(rest)
 }
@@ -38,7 +38,7 @@ pub(crate) async fn run(context: Context) {
     loop {
         tokio::time::sleep(Duration::from_hours(1)).await;
         context.uploads.expire();
-        let keep = Keep { since: clock::now().before(GRACE), releases: None };
+        let keep = RetentionPolicy { since: clock::now().before(GRACE), releases: None };
         let entry = AuditEntry::of_system(clock::now(), "image.prune", "images");
         if let Err(error) = collect(&context, keep, Some(entry)).await {
             tracing::warn!(%error, "cannot collect registry garbage");
@@ -46,8 +46,12 @@ pub(crate) async fn run(context: Context) {
     }
 }
 
-/// Finds the garbage, and with an audit entry deletes it.
-async fn collect(context: &Context, keep: Keep, entry: Option<AuditEntry>) -> Result<Garbage, StoreError> {
+/// Finds garbage, and deletes it if an audit entry is given.
+async fn collect(
+    context: &Context,
+    keep: RetentionPolicy,
+    entry: Option<AuditEntry>,
+) -> Result<Garbage, StoreError> {
     let mut garbage = context.store.registry_catalog().await?.garbage(keep);
     if let Some(entry) = entry {
         if garbage != Garbage::default() {

@@ -1,8 +1,8 @@
-//! What runs on hosts: projects, services, releases, deployments. One controller looks at each project when something
-//! about it changed, lets `scheduler` decide, writes what was decided, and tells the hosts.
+//! Workloads on hosts: projects, services, releases and deployments. A single controller reconciles each project when
+//! it changes: it lets `scheduler` decide, persists the result and notifies the hosts.
 //!
-//! Reading order: here, [`controller`] (the loop), [`views`] (what is looked at), [`allocate`] (identifiers and addresses),
-//! [`state`] (what a host is told), [`deploy`] (a deployment begins), [`files`] (secrets and configurations).
+//! Reading order: this file, `controller` (the loop), `views` (scheduler inputs), `allocate` (IDs and addresses),
+//! `state` (a host's desired state), `deploy` (starting a deployment), `files` (secrets and configs).
 
 pub(crate) mod allocate;
 pub(crate) mod controller;
@@ -31,14 +31,14 @@ use tokio::sync::mpsc;
 use crate::domains::Ingress;
 use crate::live::LiveHosts;
 
-/// The setting with the history that generations count in, and the restore that it was made for.
-const EPOCH: &str = "host_epoch";
-/// Where addresses of containers come from, unless the operator says otherwise.
+/// Key of the setting that stores the host epoch and the restore that it was created for.
+const EPOCH_SETTING: &str = "host_epoch";
+/// Default range for container addresses.
 pub const DEFAULT_NETWORK_RANGE: &str = "10.208.0.0/12";
-/// Where addresses of hosts in the mesh come from, unless the operator says otherwise.
+/// Default range for hosts' mesh addresses.
 pub const DEFAULT_MESH_RANGE: &str = "10.98.0.0/16";
 
-/// The services of this server.
+/// Shared state of the project controller.
 #[derive(Debug)]
 pub(crate) struct Services {
     pub(crate) store: Store,
@@ -50,20 +50,20 @@ pub(crate) struct Services {
     pub(crate) mesh: Subnet,
     pub(crate) topology: topology::TopologyCache,
     pub(crate) tasks: crate::tasks::Dispatcher,
-    /// The history that generations count in, of each host that has none of its own (R31).
+    /// The default epoch, for hosts that have none of their own (R31).
     epoch: String,
-    /// What services wait for, as of the last look.
+    /// What each service is waiting for, as of the last reconcile.
     waits: Mutex<BTreeMap<ServiceId, String>>,
-    /// Projects with a replica that no host could take at the last look.
+    /// Projects with a replica that could not be placed in the last reconcile.
     unplaced: Mutex<Unplaced>,
-    /// How deployments ended since the server started.
-    pub(crate) ended: Ended,
+    /// Deployment outcomes since the server started.
+    pub(crate) outcomes: DeploymentOutcomes,
     dirty: mpsc::UnboundedSender<ProjectId>,
-    /// Taken by the controller when the server begins to serve.
-    queue: Mutex<Option<Dirty>>,
+    /// Taken by the controller when the server starts.
+    queue: Mutex<Option<ReconcileQueue>>,
 }
 
-/// Where addresses come from.
+/// Address ranges to allocate from.
 #[derive(Debug, Clone, Copy)]
 pub struct Ranges {
     /// Container addresses.
@@ -72,39 +72,39 @@ pub struct Ranges {
     pub mesh: Subnet,
 }
 
-/// Projects with a replica that no host could take.
+/// Projects with a replica that could not be placed.
 #[derive(Debug, Default)]
 struct Unplaced {
     projects: BTreeSet<ProjectId>,
-    /// How often hosts were not what they were before.
-    changes: u64,
+    /// Number of host changes so far.
+    host_changes: u64,
 }
 
-/// How many deployments came to an end, by how.
+/// Counts of finished deployments, by outcome.
 #[derive(Debug, Default)]
-pub(crate) struct Ended {
+pub(crate) struct DeploymentOutcomes {
     pub(crate) done: AtomicU64,
     pub(crate) rolled_back: AtomicU64,
 }
 
-impl Ended {
-    /// A deployment is in this state now.
-    pub(crate) fn count(&self, state: DeploymentState) {
+impl DeploymentOutcomes {
+    /// Counts a deployment that has entered `state`, if that state is final.
+    pub(crate) fn record(&self, state: DeploymentState) {
         let counter = match state {
             DeploymentState::Done => &self.done,
             DeploymentState::RolledBack => &self.rolled_back,
-            // One whose place another took did not come to its end.
+            // A superseded deployment did not finish.
             DeploymentState::Running | DeploymentState::RollingBack | DeploymentState::Superseded => return,
         };
         counter.fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// Projects that the controller has to look at.
-pub(crate) type Dirty = mpsc::UnboundedReceiver<ProjectId>;
+/// Queue of projects to reconcile.
+pub(crate) type ReconcileQueue = mpsc::UnboundedReceiver<ProjectId>;
 
 impl Services {
-    /// The services of a store. Nothing moves before [`controller::run`] does.
+    /// Loads the state from the store. Nothing is reconciled until `controller::run` starts.
     pub(crate) async fn load(
         store: Store,
         sealer: Sealer,
@@ -113,7 +113,7 @@ impl Services {
         ranges: Ranges,
     ) -> Result<Arc<Self>, StoreError> {
         store.seal_projects(sealer.clone()).await?;
-        let epoch = epoch_of(&store).await?;
+        let epoch = load_or_create_epoch(&store).await?;
         let (dirty, queue) = mpsc::unbounded_channel();
         let services = Arc::new(Self {
             ingress: Ingress::new(store.clone(), sealer.clone(), hub.clone(), live.clone()),
@@ -128,27 +128,27 @@ impl Services {
             epoch,
             waits: Mutex::default(),
             unplaced: Mutex::default(),
-            ended: Ended::default(),
+            outcomes: DeploymentOutcomes::default(),
             dirty,
             queue: Mutex::new(Some(queue)),
         });
         services.refresh_topology(None).await?;
         for project in services.store.project_ids().await? {
-            services.look_at(project);
+            services.enqueue_reconcile(project);
         }
         Ok(services)
     }
 
-    /// The history that the generations of a host count in now (R31).
+    /// Returns a host's current epoch (R31).
     pub(crate) fn epoch_of<'a>(&'a self, host: &'a Host) -> &'a str {
         host.epoch.as_deref().unwrap_or(&self.epoch)
     }
 
-    /// A host has applied more than this database knows of: from here on its generations count anew, and it removes nothing
-    /// until an operator says so (R26, R31). Numbers are per host, so when the database is an older one each host that was
-    /// told anything since then says so itself, and none can say it for others.
+    /// Starts a new epoch for a host that is ahead of this database. Its generations restart, and it removes nothing
+    /// until an operator allows it (R26, R31). Generations are per host, so after a restore each affected host must
+    /// reveal this itself; one host says nothing about the others.
     pub(crate) async fn begin_epoch(&self, id: &HostId) -> Result<(), StoreError> {
-        self.store.host_adopts(id.clone(), new_epoch()).await?;
+        self.store.set_host_adopting(id.clone(), new_epoch()).await?;
         tracing::warn!(
             host = %id,
             "host {id} has newer state than this database; it keeps its containers until an operator \
@@ -157,68 +157,70 @@ impl Services {
         Ok(())
     }
 
-    /// Has the controller look at a project.
-    pub(crate) fn look_at(&self, project: ProjectId) {
+    /// Queues a project for reconciliation.
+    pub(crate) fn enqueue_reconcile(&self, project: ProjectId) {
         self.ingress.project_changed(&project);
-        // The controller ends only with the server.
+        // The controller only stops on shutdown.
         let _ = self.dirty.send(project);
     }
 
-    /// Hosts are not what they were: has the controller look at each project that lacks one.
-    pub(crate) fn place_again(&self) {
+    /// Called when hosts have changed: queues every project that has unplaced replicas.
+    pub(crate) fn retry_unplaced(&self) {
         self.ingress.hosts_changed();
         let mut unplaced = lock(&self.unplaced);
-        unplaced.changes += 1;
-        std::mem::take(&mut unplaced.projects).into_iter().for_each(|project| self.look_at(project));
+        unplaced.host_changes += 1;
+        std::mem::take(&mut unplaced.projects)
+            .into_iter()
+            .for_each(|project| self.enqueue_reconcile(project));
     }
 
-    /// How often hosts were not what they were before.
+    /// Returns the number of host changes so far.
     fn host_changes(&self) -> u64 {
-        lock(&self.unplaced).changes
+        lock(&self.unplaced).host_changes
     }
 
-    /// Remembers whether a project lacks a host, as hosts were after so many changes.
+    /// Records whether a project has unplaced replicas, as evaluated after `changes` host changes.
     fn remember_unplaced(&self, project: &ProjectId, is_unplaced: bool, changes: u64) {
-        let mut known = lock(&self.unplaced);
-        known.projects.remove(project);
+        let mut current = lock(&self.unplaced);
+        current.projects.remove(project);
         match is_unplaced {
             false => {}
-            true if known.changes == changes => drop(known.projects.insert(project.clone())),
-            // What changed meanwhile may be the host that it lacks.
-            true => self.look_at(project.clone()),
+            true if current.host_changes == changes => drop(current.projects.insert(project.clone())),
+            // A host changed in the meantime, and may fit the replica.
+            true => self.enqueue_reconcile(project.clone()),
         }
     }
 
-    /// The projects to look at, for the one controller.
-    pub(crate) fn take_queue(&self) -> Option<Dirty> {
+    /// Takes the reconcile queue, for the single controller.
+    pub(crate) fn take_queue(&self) -> Option<ReconcileQueue> {
         lock(&self.queue).take()
     }
 
-    /// What a service waits for, in words.
+    /// Describes what a service is waiting for.
     pub(crate) fn waits_for(&self, service: &ServiceId) -> Option<String> {
         lock(&self.waits).get(service).cloned()
     }
 
     fn remember_waits(&self, services: &[ServiceId], waits: BTreeMap<ServiceId, String>) {
-        let mut known = lock(&self.waits);
-        services.iter().for_each(|id| drop(known.remove(id)));
-        known.extend(waits);
+        let mut current = lock(&self.waits);
+        services.iter().for_each(|id| drop(current.remove(id)));
+        current.extend(waits);
     }
 }
 
-/// Reads the epoch, or makes one: at the first start, and at the first start after a restore (STATE-13).
-async fn epoch_of(store: &Store) -> Result<String, StoreError> {
+/// Reads the epoch, or creates one on the first start and on the first start after a restore (STATE-13).
+async fn load_or_create_epoch(store: &Store) -> Result<String, StoreError> {
     let restored = store.setting(RESTORED_AT).await?.unwrap_or_default();
-    let known = store.setting(EPOCH).await?;
-    if let Some((epoch, of)) = known.as_deref().and_then(|text| text.split_once(' ')) {
-        if of == restored {
+    let current = store.setting(EPOCH_SETTING).await?;
+    if let Some((epoch, epoch_restore)) = current.as_deref().and_then(|text| text.split_once(' ')) {
+        if epoch_restore == restored {
             return Ok(epoch.to_owned());
         }
-        store.hosts_adopt().await?;
+        store.set_all_hosts_adopting().await?;
     }
-    // Of servers that start together, the first one's epoch counts.
-    store.swap_setting(EPOCH, known, format!("{} {restored}", new_epoch()), None).await?;
-    let stored = store.setting(EPOCH).await?.unwrap_or_default();
+    // If servers start concurrently, the first one's epoch wins.
+    store.swap_setting(EPOCH_SETTING, current, format!("{} {restored}", new_epoch()), None).await?;
+    let stored = store.setting(EPOCH_SETTING).await?.unwrap_or_default();
     Ok(stored.split(' ').next().unwrap_or_default().to_owned())
 }
 

@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use model::Role;
-use server_base::auth::{Presented, is_foreign};
+use server_base::auth::{PresentedSecret, is_cross_origin};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::PathParts;
@@ -40,10 +40,10 @@ async fn connect(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     // A handshake is a GET, and browsers send cookies with it from any page.
-    if matches!(caller.presented(), Presented::Cookie(_))
-        && is_foreign(request.headers(), &context.about.public_url)
+    if matches!(caller.presented(), PresentedSecret::Cookie(_))
+        && is_cross_origin(request.headers(), &context.info.public_url)
     {
-        return Err(ApiError::foreign());
+        return Err(ApiError::cross_origin());
     }
     let options = Options::default()
         .without_compression()

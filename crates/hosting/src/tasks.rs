@@ -18,18 +18,18 @@ use store::{AuditEntry, StoreError};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::live::Errand;
+use crate::live::LinkCommand;
 use crate::services::Services;
 use crate::services::allocate::{random, unsigned};
 
 /// How often running tasks are checked for a new connection of their host.
-const POLL: Duration = Duration::from_secs(1);
-/// A request is repeated this often on one connection, in case a full queue dropped a message.
-const REPEAT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval for resending a request on the same connection, in case a full queue dropped it.
+const RESEND_INTERVAL: Duration = Duration::from_secs(60);
 /// How long finished tasks and their logs are kept.
 const RETENTION: Duration = Duration::from_hours(90 * 24);
 
-/// What this process has sent. Losing it only repeats requests.
+/// Tracks the requests that this process has sent. Losing this state only causes resends.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatcher {
     sent: Mutex<BTreeMap<TaskId, Sent>>,
@@ -45,7 +45,6 @@ struct Sent {
     at: Instant,
 }
 
-/// A new task id.
 pub(crate) fn new_id() -> Result<TaskId, StoreError> {
     Ok(TaskId::generate(unsigned(clock::now()), random()?))
 }
@@ -65,7 +64,7 @@ pub(crate) async fn run(services: Arc<Services>) {
         });
         tokio::select! {
             _ = changed.changed() => {}
-            () = tokio::time::sleep(POLL), if busy => {}
+            () = tokio::time::sleep(POLL_INTERVAL), if busy => {}
             _ = daily.tick() => if let Err(error) = services.store.expire_tasks(clock::now().before(RETENTION)).await {
                 tracing::warn!(%error, "cannot delete old builds and jobs");
             },
@@ -91,11 +90,11 @@ impl Services {
         self.store.write_tasks(writes, entries, clock::now()).await?;
         self.tasks.changed.send_replace(());
         self.hub.projects_changed([project.to_owned()]);
-        self.store.project(project).await?.into_iter().for_each(|it| self.look_at(it.project.id));
+        self.store.project(project).await?.into_iter().for_each(|it| self.enqueue_reconcile(it.project.id));
         Ok(())
     }
 
-    /// Cancels a task. One that no host is known to be running ends at once; its container is then removed.
+    /// Cancels a task. A task that no host is known to be running ends immediately; its container is then removed.
     pub(crate) async fn cancel_task(&self, task: &Task, entry: AuditEntry) -> Result<(), StoreError> {
         let reachable = task.started_at.is_some() && self.connection(task).is_some();
         let write = match reachable {
@@ -105,12 +104,12 @@ impl Services {
         self.write_tasks(&task.project, vec![write], vec![entry]).await
     }
 
-    /// Stores a piece of log. Returns whether any of it was new.
+    /// Stores a log chunk. Returns whether any of it was new.
     pub(crate) async fn handle_task_log(&self, host: &HostId, log: TaskLog) -> Result<bool, StoreError> {
         self.store.append_task_log(host.clone(), log).await
     }
 
-    /// Stores a result once the whole log is there, and acknowledges it.
+    /// Stores and acknowledges a result once the complete log has arrived.
     pub(crate) async fn handle_task_result(
         &self,
         host: &HostId,
@@ -129,18 +128,22 @@ impl Services {
         Ok(())
     }
 
-    /// Sends what is due. Returns whether any task is running.
+    /// Sends the requests that are due. Returns whether any task is running.
     async fn dispatch(&self) -> Result<bool, StoreError> {
         let mut running = self.store.tasks(TaskFilter { unfinished: true, ..TaskFilter::default() }).await?;
         running.retain(|it| it.started_at.is_some());
         lock(&self.tasks.sent).retain(|id, _| running.iter().any(|it| it.id == *id));
         for task in running.iter().rev() {
-            let now =
+            let current =
                 Sent { connection: self.connection(task), cancelling: task.cancelling, at: Instant::now() };
-            let last =
-                lock(&self.tasks.sent).get(&task.id).copied().filter(|it| it.connection == now.connection);
-            let outcome = match (now.connection, last) {
-                (Some(_), Some(last)) if last.cancelling == now.cancelling && last.at.elapsed() < REPEAT => {
+            let last = lock(&self.tasks.sent)
+                .get(&task.id)
+                .copied()
+                .filter(|it| it.connection == current.connection);
+            let outcome = match (current.connection, last) {
+                (Some(_), Some(last))
+                    if last.cancelling == current.cancelling && last.at.elapsed() < RESEND_INTERVAL =>
+                {
                     continue;
                 }
                 (Some(_), _) => self.send_task(task).await?,
@@ -153,20 +156,20 @@ impl Services {
                     Vec::new(),
                 )
                 .await?;
-            } else if now.connection.is_some() || last.is_none() {
-                lock(&self.tasks.sent).insert(task.id.clone(), now);
+            } else if current.connection.is_some() || last.is_none() {
+                lock(&self.tasks.sent).insert(task.id.clone(), current);
             }
         }
         Ok(!running.is_empty())
     }
 
-    /// The number of the connection of a task's host.
+    /// Returns the connection number of a task's host.
     fn connection(&self, task: &Task) -> Option<u64> {
         let host = task.host_id.as_ref().filter(|it| self.live.supports(it, host_proto::task::JOBS))?;
         self.live.with(host, |entry| entry.link.as_ref().map(|it| it.number))
     }
 
-    /// Why the task of a disconnected host is given up, if it is.
+    /// Returns the outcome for a disconnected host's task if it should be abandoned.
     async fn abandoned(&self, task: &Task, offline: Option<Duration>) -> Result<Option<Outcome>, StoreError> {
         let host = task.host_id.as_ref().map(ToString::to_string).unwrap_or_default();
         Ok(match self.store.host(host).await? {
@@ -204,6 +207,6 @@ impl Services {
     }
 
     fn send_request(&self, host: &HostId, message: ToAgent) {
-        self.live.errand(host, Errand::Ask(Box::new(Frame::plain(message)), None));
+        self.live.send_command(host, LinkCommand::Request(Box::new(Frame::notification(message)), None));
     }
 }

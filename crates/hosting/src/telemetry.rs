@@ -1,11 +1,11 @@
-//! The settings for `x-muster.telemetry`, stored as one sealed document. A project takes them when it is deployed.
+//! The settings for `x-muster.telemetry`, stored as one sealed document. They apply to a project when it is deployed.
 
 use api::services::telemetry::{AppTelemetry, SetAppTelemetry};
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue};
 use model::Role;
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 use model::service::ImageRef;
 use serde_json::json;
 use server_base::clock;
@@ -33,23 +33,23 @@ pub(crate) async fn settings(context: &Context) -> Result<Option<SetAppTelemetry
     opened.and_then(|it| serde_json::from_slice(&it).ok()).ok_or(StoreError::Corrupt("telemetry settings"))
 }
 
-pub(crate) fn has_collector(world: &ProjectWorld) -> bool {
-    world.services.iter().filter_map(|it| world.wanted(it).release).any(|it| it.spec.is_collector())
+pub(crate) fn has_collector(world: &ProjectSnapshot) -> bool {
+    world.services.iter().filter_map(|it| world.desired(it).release).any(|it| it.spec.is_collector())
 }
 
 /// Shows where projects send their telemetry, without credentials.
 #[utoipa::path(get, path = "/app-telemetry", operation_id = "show_app_telemetry", tag = "services",
     responses((status = OK, description = "The settings.", body = AppTelemetry)))]
 async fn show(State(context): State<Context>, _: Caller) -> Result<Json<AppTelemetry>, ApiError> {
-    let mut shown = view(settings(&context).await?.unwrap_or_default());
+    let mut response = view(settings(&context).await?.unwrap_or_default());
     for project in context.store.projects().await? {
         let world = context.store.project(project.id.as_str()).await?;
-        shown.projects.extend(world.filter(has_collector).map(|it| it.project.name));
+        response.projects.extend(world.filter(has_collector).map(|it| it.project.name));
     }
-    Ok(Json(shown))
+    Ok(Json(response))
 }
 
-/// Changes the settings. Each project takes them at its next deployment. For administrators.
+/// Changes the settings. They apply to each project at its next deployment. For administrators.
 #[utoipa::path(patch, path = "/app-telemetry", operation_id = "set_app_telemetry", tag = "services",
     request_body = SetAppTelemetry, responses((status = OK, description = "The settings.", body = AppTelemetry)))]
 async fn set(
@@ -59,8 +59,8 @@ async fn set(
 ) -> Result<Json<AppTelemetry>, ApiError> {
     caller.require(Role::Admin)?;
     let old = settings(&context).await?.unwrap_or_default();
-    let new = changed(old.clone(), change)
-        .map_err(|(field, why)| ApiError::unprocessable(Some(field.to_owned()), why))?;
+    let new = apply_change(old.clone(), change)
+        .map_err(|(field, reason)| ApiError::unprocessable(Some(field.to_owned()), reason))?;
     let sealed = context.sealer.seal(SEALED_AS, json!(new).to_string().as_bytes());
     context
         .store
@@ -72,20 +72,21 @@ async fn set(
 }
 
 fn view(settings: SetAppTelemetry) -> AppTelemetry {
-    let mut shown = AppTelemetry::default();
-    (shown.endpoint, shown.headers) =
-        (settings.endpoint, settings.headers.unwrap_or_default().into_keys().collect());
-    shown.image = settings.image.unwrap_or_else(|| IMAGE.to_owned());
-    shown.executable = settings.executable.unwrap_or_else(|| EXECUTABLE.to_owned());
-    shown
+    let mut response = AppTelemetry::default();
+    response.endpoint = settings.endpoint;
+    response.headers = settings.headers.unwrap_or_default().into_keys().collect();
+
+    response.image = settings.image.unwrap_or_else(|| IMAGE.to_owned());
+    response.executable = settings.executable.unwrap_or_else(|| EXECUTABLE.to_owned());
+    response
 }
 
-/// The error is a field and its problem.
-fn changed(
+/// Merges and validates a change. An error is the field name and a message.
+fn apply_change(
     old: SetAppTelemetry,
     mut new: SetAppTelemetry,
 ) -> Result<SetAppTelemetry, (&'static str, &'static str)> {
-    let require = |holds: bool, field, why| if holds { Ok(()) } else { Err((field, why)) };
+    let require = |holds: bool, field, reason| if holds { Ok(()) } else { Err((field, reason)) };
     let parse = |text: &String| {
         Url::parse(text)
             .ok()
@@ -99,10 +100,10 @@ fn changed(
     let base = url.as_str().trim_end_matches('/');
     let is_signal = ["/v1/traces", "/v1/logs", "/v1/metrics"].iter().any(|it| base.ends_with(it));
     require(!is_signal, "endpoint", "give the URL without /v1/traces, /v1/logs or /v1/metrics")?;
-    let moves = old.endpoint.as_ref().and_then(parse).is_some_and(|it| it.origin() != url.origin());
+    let changes_origin = old.endpoint.as_ref().and_then(parse).is_some_and(|it| it.origin() != url.origin());
     let keeps_headers = new.headers.is_none() && old.headers.as_ref().is_some_and(|it| !it.is_empty());
     require(
-        !(moves && keeps_headers),
+        !(changes_origin && keeps_headers),
         "headers",
         "the stored headers belong to another backend; replace or remove them",
     )?;

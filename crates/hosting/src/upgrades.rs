@@ -16,17 +16,17 @@ use store::{AuditEntry, StoreError};
 use tokio::sync::mpsc;
 
 use crate::Context;
-use crate::live::Errand;
+use crate::live::LinkCommand;
 pub(crate) use routes::{download, router};
 
-const POLL: Duration = Duration::from_millis(500);
-/// How long a poll waits for the hosts' answers.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout for a host's response to a poll.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an uploaded binary is kept.
-const KEEP: Duration = Duration::from_hours(24);
+const BINARY_RETENTION: Duration = Duration::from_hours(24);
 
-/// The error for a host whose agent lacks a feature.
-pub(crate) fn too_old(host: &str, feature: &str) -> String {
+/// Returns the error message for a host whose agent lacks a feature.
+pub(crate) fn outdated_agent_message(host: &str, feature: &str) -> String {
     format!(
         "the agent on {host} is too old for {feature}; upgrade this host: replace its muster binary and run \
          `systemctl restart muster-agent` there"
@@ -36,14 +36,14 @@ pub(crate) fn too_old(host: &str, feature: &str) -> String {
 pub(crate) async fn run(context: Context) {
     loop {
         match advance(&context).await {
-            Ok(true) => tokio::time::sleep(POLL).await,
+            Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
             Ok(false) => {
                 let started = context.services.live.upgrade_started.notified();
                 let idle = tokio::time::timeout(Duration::from_hours(1), started).await.is_err();
                 if idle
                     && context
                         .store
-                        .expire_agent_binaries(clock::now().before(KEEP))
+                        .expire_agent_binaries(clock::now().before(BINARY_RETENTION))
                         .await
                         .is_ok_and(|it| it > 0)
                 {
@@ -63,19 +63,21 @@ async fn advance(context: &Context) -> Result<bool, StoreError> {
     let running = context.store.upgrades(None, 1).await?.pop().filter(|it| it.finished_at.is_none());
     let Some(mut upgrade) = running else { return Ok(false) };
     let before = upgrade.plan.clone();
-    let answers = join_all(upgrade.plan.hosts.iter().map(|host| poll(context, &upgrade, host))).await;
+    let responses = join_all(upgrade.plan.hosts.iter().map(|host| poll(context, &upgrade, host))).await;
     let (live, now) = (&context.services.live, clock::now());
-    for (host, answer) in upgrade.plan.hosts.iter_mut().zip(answers) {
-        waves::observe(host, answer, before.timeout_seconds, now, live.uptime());
+    for (host, response) in upgrade.plan.hosts.iter_mut().zip(responses) {
+        waves::observe(host, response, before.timeout_seconds, now, live.uptime());
     }
     // Hosts need some time to reconnect after the server starts.
     let settled = live.uptime() >= live.timers.offline_after;
-    let reach = |host: &HostProgress| match live.has_feature(&host.id, FEATURE) {
-        Some(true) => waves::Reach::Ready,
-        None if !settled || live.presence(&host.id) == scheduler::Presence::Online => waves::Reach::Awaited,
-        _ => waves::Reach::Offline,
+    let readiness = |host: &HostProgress| match live.has_feature(&host.id, FEATURE) {
+        Some(true) => waves::Readiness::Ready,
+        None if !settled || live.presence(&host.id) == scheduler::Presence::Online => {
+            waves::Readiness::Reconnecting
+        }
+        _ => waves::Readiness::Offline,
     };
-    let ended = waves::step(&mut upgrade.plan, upgrade.cancelled, now, reach);
+    let ended = waves::step(&mut upgrade.plan, upgrade.cancelled, now, readiness);
     if ended || upgrade.plan != before {
         let end = ended.then(|| {
             let detail = json!({ "state": waves::outcome(&upgrade.plan, upgrade.cancelled).as_str() });
@@ -101,15 +103,18 @@ async fn poll(context: &Context, upgrade: &Upgrade, host: &HostProgress) -> Opti
         signature: binary.signature.clone(),
         confirm_timeout_ms: u64::from(upgrade.plan.timeout_seconds) * 1000,
     });
-    let (sender, mut answers) = mpsc::channel(64);
-    context.services.live.errand(&host.id, Errand::Ask(Box::new(Frame::plain(request)), Some(sender)));
-    let answer = async {
+    let (sender, mut responses) = mpsc::channel(64);
+    context
+        .services
+        .live
+        .send_command(&host.id, LinkCommand::Request(Box::new(Frame::notification(request)), Some(sender)));
+    let response = async {
         loop {
-            match answers.recv().await? {
+            match responses.recv().await? {
                 ToServer::UpgradeStatus(status) if status.upgrade_id == upgrade_id => return Some(status),
                 _ => {}
             }
         }
     };
-    tokio::time::timeout(ANSWER_WITHIN, answer).await.ok().flatten()
+    tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok().flatten()
 }

@@ -20,6 +20,7 @@ mod schedule;
 mod target;
 mod transfer;
 
+use model::hosting::ProjectSnapshot;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -28,7 +29,7 @@ use age::secrecy::ExposeSecret;
 use age::x25519::Identity;
 use host_proto::id::{HostId, TaskId};
 use host_proto::task::{JOBS, Job, Outcome, Work};
-use model::hosting::{ProjectWorld, Task};
+use model::hosting::Task;
 use scheduler::Presence;
 use server_base::blobs::files::FileBlobs;
 use server_base::clock;
@@ -48,8 +49,8 @@ use crate::Context;
 /// Where volume backups are, relative to the blob store.
 pub const DIRECTORY: &str = "volume-backups";
 /// The name of the sealed age identity.
-const KEY: &str = "backup/age-identity";
-/// How long a host may take for a backup or restore.
+const IDENTITY_SECRET: &str = "backup/age-identity";
+/// Timeout for a backup or restore on a host.
 const TIMEOUT: Duration = Duration::from_hours(24);
 const POLL_BUSY: Duration = Duration::from_millis(500);
 const POLL_IDLE: Duration = Duration::from_secs(5);
@@ -66,7 +67,7 @@ pub(crate) struct Backups {
 }
 
 impl Backups {
-    /// Discards what a crash left of incoming backups. The caller must be the leader.
+    /// Deletes incoming backups left by a crash. The caller must be the leader.
     pub(crate) fn open(blobs: &FileBlobs) -> Self {
         let directory = blobs.backend().path(DIRECTORY);
         let _ = std::fs::remove_dir_all(directory.join(transfer::INCOMING));
@@ -107,7 +108,7 @@ struct Transfers {
 impl Transfers {
     const MAX: usize = 4;
 
-    /// Starts what a backup's state calls for. A deletion first ends the upload.
+    /// Starts the transfer that a backup's state requires. A deletion first aborts the upload.
     fn ensure(&mut self, context: &Context, backup: BackupRecord) {
         while self.tasks.try_join_next().is_some() {}
         self.running.retain(|_, (_, task)| !task.is_finished());
@@ -147,27 +148,32 @@ async fn advance(context: &Context, transfers: &mut Transfers) -> Result<bool, A
 /// The age identity of this server, which is created on first use.
 async fn identity(context: &Context) -> Result<Identity, ApiError> {
     let _once = context.backups.creating_key.lock().await;
-    if let Some(sealed) = context.store.secret(KEY).await? {
-        let text = context.sealer.open(KEY, &sealed).map_err(|error| ApiError::internal(&error))?;
+    if let Some(sealed) = context.store.secret(IDENTITY_SECRET).await? {
+        let text =
+            context.sealer.open(IDENTITY_SECRET, &sealed).map_err(|error| ApiError::internal(&error))?;
         return String::from_utf8_lossy(&text).parse().map_err(|_| StoreError::Corrupt("backup key").into());
     }
     let identity = Identity::generate();
-    let sealed = context.sealer.seal(KEY, identity.to_string().expose_secret().as_bytes());
-    context.store.put_secret(KEY, sealed.map_err(|error| ApiError::internal(&error))?, clock::now()).await?;
+    let sealed = context.sealer.seal(IDENTITY_SECRET, identity.to_string().expose_secret().as_bytes());
+    context
+        .store
+        .put_secret(IDENTITY_SECRET, sealed.map_err(|error| ApiError::internal(&error))?, clock::now())
+        .await?;
     Ok(identity)
 }
 
-/// The writes that hand a job to a host.
+/// Returns the writes that dispatch a job to a host.
 fn launch(context: &Context, mut task: Task, host: &HostId, work: Work) -> Result<Vec<TaskWrite>, ApiError> {
     let timeout_ms = TIMEOUT.as_secs() * 1000;
-    (task.host_id, task.details.timeout_ms) = (Some(host.clone()), timeout_ms);
+    task.host_id = Some(host.clone());
+    task.details.timeout_ms = timeout_ms;
     let start = context
         .services
         .start_task(&task.id, &Job { id: task.id.clone(), log_offset: 0, timeout_ms, work })?;
     Ok(vec![TaskWrite::Create(Box::new(task)), start])
 }
 
-/// The name of a host, if it can take a job now.
+/// Returns a host's name, or an error if it cannot run a job.
 async fn require_host(context: &Context, id: &HostId) -> Result<String, ApiError> {
     let name = context.store.host(id.as_str()).await?.ok_or(StoreError::Missing("host"))?.name;
     match context.services.live.presence(id) {
@@ -194,13 +200,13 @@ fn failure(outcome: Outcome) -> Option<String> {
     failed.then(|| outcome.error.unwrap_or_else(|| outcome.status.as_str().replace('_', " ")))
 }
 
-async fn project(context: &Context, name: &str) -> Result<ProjectWorld, ApiError> {
+async fn project(context: &Context, name: &str) -> Result<ProjectSnapshot, ApiError> {
     let world = context.store.project(name).await?;
     world.ok_or_else(|| ApiError::not_found(format!("project {name:?} not found; see muster projects list")))
 }
 
-/// Tells consoles, the task dispatcher and the background task.
-fn changed(context: &Context, project: &str) {
+/// Notifies consoles, the task dispatcher and the background task.
+fn notify_changed(context: &Context, project: &str) {
     context.services.tasks.changed.send_replace(());
     context.hub.projects_changed([project.to_owned()]);
     context.backups.wake.notify_one();

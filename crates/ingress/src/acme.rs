@@ -55,7 +55,7 @@ pub async fn obtain(acme: &Acme, order: &AcmeOrder) -> Result<CertIssued, CertFa
             .map_err(|(code, message)| failed(code, message))?;
     }
     let transport = transport(acme, order)?;
-    at_ca(acme, order, &transport, issue(acme, order, transport.clone())).await
+    with_ca_timeout(acme, order, &transport, issue(acme, order, transport.clone())).await
 }
 
 fn failure(order: &AcmeOrder, code: CertFailure, message: String) -> CertFailed {
@@ -66,8 +66,8 @@ fn transport(acme: &Acme, order: &AcmeOrder) -> Result<Transport, CertFailed> {
     Transport::new(&acme.ca_pem).map_err(|error| failure(order, CertFailure::CaError, error.to_string()))
 }
 
-/// Limits the time of an exchange with the CA, and explains its failure.
-async fn at_ca<T>(
+/// Applies the timeout to an exchange with the CA and maps its error to a `CertFailed`.
+async fn with_ca_timeout<T>(
     acme: &Acme,
     order: &AcmeOrder,
     transport: &Transport,
@@ -80,13 +80,13 @@ async fn at_ca<T>(
     })
 }
 
-async fn issue(acme: &Acme, wanted: &AcmeOrder, transport: Transport) -> Result<CertIssued, Error> {
+async fn issue(acme: &Acme, request: &AcmeOrder, transport: Transport) -> Result<CertIssued, Error> {
     let account = register(acme, transport).await?;
-    complete(new_order(&account, wanted).await?, wanted, ChallengeType::Http01).await
+    complete(new_order(&account, request).await?, request, ChallengeType::Http01).await
 }
 
 /// Has the CA validate the challenges, and fetches the certificate.
-async fn complete(mut order: Order, wanted: &AcmeOrder, kind: ChallengeType) -> Result<CertIssued, Error> {
+async fn complete(mut order: Order, request: &AcmeOrder, kind: ChallengeType) -> Result<CertIssued, Error> {
     let mut authorizations = order.authorizations();
     while let Some(mut authorization) = authorizations.next().await.transpose()? {
         if authorization.status == AuthorizationStatus::Pending {
@@ -99,16 +99,16 @@ async fn complete(mut order: Order, wanted: &AcmeOrder, kind: ChallengeType) -> 
     }
     let key_pem = Secret::new(order.finalize().await?);
     Ok(CertIssued {
-        cert_id: wanted.cert_id.clone(),
+        cert_id: request.cert_id.clone(),
         chain_pem: order.poll_certificate(&POLLING).await?,
         key_pem,
     })
 }
 
 /// Naming the certificate that an order replaces exempts it from rate limits. A CA that objects gets a plain order.
-async fn new_order(account: &Account, wanted: &AcmeOrder) -> Result<Order, Error> {
-    let names = [Identifier::Dns(wanted.name.clone())];
-    if let Some((authority, serial)) = wanted.replaces.as_deref().and_then(|it| it.split_once('.')) {
+async fn new_order(account: &Account, request: &AcmeOrder) -> Result<Order, Error> {
+    let names = [Identifier::Dns(request.name.clone())];
+    if let Some((authority, serial)) = request.replaces.as_deref().and_then(|it| it.split_once('.')) {
         let old = CertificateIdentifier { authority_key_identifier: authority.into(), serial: serial.into() };
         match account.new_order(&NewOrder::new(&names).replaces(old)).await {
             Err(error) if explain(&error, "").0 != CertFailure::RateLimited => {}
@@ -122,7 +122,7 @@ async fn new_order(account: &Account, wanted: &AcmeOrder) -> Result<Order, Error
 async fn register(acme: &Acme, transport: Transport) -> Result<Account, Error> {
     // Concurrent first registrations of one key can conflict at the CA.
     static REGISTERING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let _turn = REGISTERING.lock().await;
+    let _guard = REGISTERING.lock().await;
     let der = PrivatePkcs8KeyDer::from_pem_slice(acme.account_key_pem.expose().as_bytes())
         .map_err(|_| Error::KeyRejected)?;
     let key = (Key::from_pkcs8_der(der.clone_key())?, der.into());

@@ -8,7 +8,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 
-/// Largest chain or key, in bytes of PEM.
+/// Maximum size of a PEM chain or key in bytes.
 pub const MAX_PEM: usize = 64 * 1024;
 /// Tolerated difference between the CA's clock and ours, in seconds.
 const CLOCK_SKEW: i64 = 300;
@@ -31,7 +31,7 @@ pub struct Validated {
 /// Checks that a chain and key can serve TLS at `now` (Unix seconds). Trust in the issuer is not checked.
 ///
 /// # Errors
-/// A message that says what is wrong. It never quotes the key.
+/// Returns a message that describes the problem and never quotes the key.
 pub fn validate(chain_pem: &str, key_pem: &str, now: i64) -> Result<Validated, String> {
     let chain = load(chain_pem, key_pem)?.cert;
     let parsed = chain.iter().map(|der| x509_parser::parse_x509_certificate(der).map(|(_, it)| it));
@@ -63,7 +63,7 @@ pub fn validate(chain_pem: &str, key_pem: &str, now: i64) -> Result<Validated, S
         return Err("the certificate has no DNS name in its subjectAltName".to_owned());
     }
     let mut issuer = leaf.issuer().to_string();
-    host_proto::trim::line(&mut issuer, 200);
+    host_proto::trim::sanitize_line(&mut issuer, 200);
     let chain_pem = chain.iter().map(to_pem).collect();
     Ok(Validated { chain_pem, names, issuer, not_before: from.timestamp(), not_after: until.timestamp() })
 }

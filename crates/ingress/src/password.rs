@@ -1,4 +1,4 @@
-//! Password hashes of basic authentication. PBKDF2 needs no memory, which suits a proxy; the server makes them.
+//! Password hashes for basic authentication, created by the server. PBKDF2 is not memory-hard, which suits a proxy.
 
 use std::num::NonZeroU32;
 

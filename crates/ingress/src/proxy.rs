@@ -56,7 +56,7 @@ pub struct Config {
 
 impl Config {
     /// The proxy's part of a desired state, without the ACME account key; `None` unless the host is an ingress host.
-    pub fn of(state: &DesiredState) -> Option<Self> {
+    pub fn from_state(state: &DesiredState) -> Option<Self> {
         let ingress = Ingress { acme: None, ..state.ingress.clone()? };
         Some(Self { ingress, certificates: state.certificates.clone() })
     }
@@ -69,7 +69,7 @@ pub struct Options {
     pub listen_ip: Option<IpAddr>,
     /// Worker threads.
     pub workers: usize,
-    /// Most client connections. Further ones wait in the listen queue.
+    /// Maximum number of client connections. Further ones wait in the listen queue.
     pub max_connections: u32,
     /// A connection without a complete request for this long is closed.
     pub idle_timeout: Duration,
@@ -106,7 +106,7 @@ pub struct Proxy {
     options: Options,
     server: Arc<Server>,
     workers: Arc<Workers>,
-    /// By configured port and whether it speaks TLS.
+    /// Keyed by configured port and TLS flag.
     listeners: BTreeMap<(u16, bool), Listener>,
     /// Removed backends, which live as long as a request holds a lease on them.
     retired: Vec<(Weak<Backend>, Instant)>,

@@ -1,5 +1,5 @@
-//! An agent as the control plane knows it: the facts that lists show, and all that it reported.
-//! The database row behind it is `store`'s, the JSON is `api`'s.
+//! The control plane's model of an agent: the summary shown in lists, and everything that it reported. The database row
+//! is in `store`, and the JSON in `api`.
 
 use bytes::Bytes;
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
@@ -11,7 +11,7 @@ use crate::remote_config::RemoteConfigState;
 use crate::state::{ConnectionState, Transport};
 use crate::time::UnixMillis;
 
-/// What is read from well-known attributes (DESC-2, DESC-3). Empty text means "not said".
+/// Values of well-known attributes (DESC-2, DESC-3). An empty string means not reported.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AgentFacts {
     /// `service.name`.
@@ -52,23 +52,22 @@ impl From<&Attributes> for AgentFacts {
     }
 }
 
-/// One line of a list of agents.
+/// One row of an agent list.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentSummary {
-    /// Its identity.
     pub uid: InstanceUid,
-    /// From its attributes.
+    /// Derived from its attributes.
     pub facts: AgentFacts,
     /// Derived from the owner's epoch and the marks in the row.
     pub state: ConnectionState,
-    /// What it speaks, or spoke last.
+    /// Its current or last transport.
     pub transport: Transport,
-    /// Where it comes or came from, `address:port`; empty when not known.
+    /// Its current or last `address:port`, or empty if unknown.
     pub peer_address: String,
-    /// Since when the session lasts; `None` when it is disconnected.
+    /// Start of the session, or `None` if disconnected.
     pub connected_since: Option<UnixMillis>,
-    /// When it was heard last. For a connected agent this is when something of it was written last; only its
-    /// server knows better, since heartbeats are not written.
+    /// Time of its last message. For a connected agent this is the last stored write. Heartbeats are not stored, so
+    /// only its server has the exact time.
     pub last_seen: UnixMillis,
     /// When the session ended; `None` when it is connected.
     pub disconnected_at: Option<UnixMillis>,
@@ -76,28 +75,28 @@ pub struct AgentSummary {
     pub healthy: Option<bool>,
     /// The status text of its health.
     pub health_status: String,
-    /// `None` when it said nothing of a remote configuration.
+    /// `None` if it reported no remote configuration status.
     pub remote_config: Option<RemoteConfigState>,
-    /// As it reported them, unknown bits included.
+    /// As reported, including unknown bits.
     pub capabilities: AgentCapabilities,
-    /// The agent that came in its place.
+    /// The agent that replaced it.
     pub replaced_by: Option<InstanceUid>,
-    /// The agent in whose place it came.
+    /// The agent that it replaced.
     pub replaces: Option<InstanceUid>,
-    /// What operators say of it.
+    /// Labels set by operators.
     pub labels: Labels,
 }
 
-/// Everything that is stored of an agent.
+/// Everything stored about an agent.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentDetail {
-    /// What lists show.
+    /// The fields shown in lists.
     pub summary: AgentSummary,
     /// The last sequence number (SEQ-1).
     pub sequence_num: u64,
-    /// When its row was made.
+    /// When its row was created.
     pub first_seen: UnixMillis,
-    /// When it was bound to the credential that it has now.
+    /// When it was bound to its current credential.
     pub enrolled_at: UnixMillis,
     /// The credential that it is bound to.
     pub credential: CredentialRef,
@@ -105,22 +104,20 @@ pub struct AgentDetail {
     pub parts: AgentParts,
 }
 
-/// A credential as an agent's page names it.
+/// A reference to a credential, for display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CredentialRef {
-    /// Its id.
     pub id: CredentialId,
-    /// What the operator called it.
+    /// The label that the operator gave it.
     pub label: String,
 }
 
-/// The parts of AgentToServer that status compression can omit, encoded as they came (COMP-3, INTEROP-4);
-/// `None` when the agent never sent one.
+/// The parts of AgentToServer that status compression can omit, encoded as received (COMP-3, INTEROP-4). A part is
+/// `None` if the agent never sent it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AgentParts([Option<Bytes>; 8]);
 
 impl AgentParts {
-    /// The encoded part.
     pub fn get(&self, part: Part) -> Option<&Bytes> {
         self.0[part as usize].as_ref()
     }
@@ -130,19 +127,19 @@ impl AgentParts {
         self.0[part as usize] = bytes;
     }
 
-    /// The parts with one more.
+    /// Returns the parts with `part` set.
     #[must_use]
     pub fn with(mut self, part: Part, bytes: impl Into<Bytes>) -> Self {
         self.set(part, Some(bytes.into()));
         self
     }
 
-    /// The parts that are there.
+    /// Iterates over the parts that are present.
     pub fn iter(&self) -> impl Iterator<Item = (Part, &Bytes)> {
         Part::ALL.into_iter().filter_map(|part| self.get(part).map(|bytes| (part, bytes)))
     }
 
-    /// Whether there is none.
+    /// Whether no part is present.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(Option::is_none)
     }

@@ -150,7 +150,7 @@ impl Owner {
         if let Self::Host(name, _) = self { Some(name) } else { None }
     }
 
-    /// Whether a scope includes it. No scope includes everything.
+    /// Whether `scope` includes it. `None` includes everything.
     pub fn is_in(&self, scope: Option<&Scope>) -> bool {
         scope.is_none_or(|scope| match self {
             Self::Project(name) => scope.allows_project(name),
@@ -161,18 +161,17 @@ impl Owner {
     }
 }
 
-/// Something that is wrong now. Its texts leave the server, so they must hold no secret and no log output.
+/// A problem that currently exists. Its text is sent to external channels, so it must contain no secrets or log output.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
-    /// The rule.
     pub rule: Rule,
     /// What is affected, such as `shop/web`. With the rule, it identifies the alert.
     pub subject: String,
     /// What the subject belongs to.
     pub owner: Owner,
-    /// One sentence for people.
+    /// A one-sentence description.
     pub summary: String,
-    /// How many things it stands for.
+    /// Number of affected items.
     pub count: u64,
     /// When it began, if the source knows.
     pub since: Option<UnixMillis>,
@@ -184,13 +183,13 @@ pub struct Condition {
 }
 
 impl Condition {
-    /// A condition that holds for one thing.
+    /// Creates a condition with a count of one.
     pub fn new(rule: Rule, subject: impl Into<String>, owner: Owner, summary: impl Into<String>) -> Self {
         let (subject, summary) = (subject.into(), summary.into());
         Self { rule, subject, owner, summary, count: 1, since: None, cause: None, is_unknown: false }
     }
 
-    /// A subject about which nothing is known now.
+    /// Creates a condition for a subject whose state is currently unknown.
     pub fn unknown(rule: Rule, subject: impl Into<String>) -> Self {
         Self { is_unknown: true, ..Self::new(rule, subject, Owner::Server, "") }
     }
@@ -207,7 +206,7 @@ impl Condition {
 /// One occurrence of a condition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
-    /// Its number; 0 until it is stored.
+    /// Its ID, or 0 until it is stored.
     #[serde(skip)]
     pub id: i64,
     /// The condition as it was last seen.
@@ -223,7 +222,6 @@ pub struct Alert {
 }
 
 impl Alert {
-    /// Its state.
     pub const fn state(&self) -> State {
         match (self.fired_at, self.resolved_at) {
             (_, Some(_)) => State::Resolved,
@@ -233,10 +231,10 @@ impl Alert {
     }
 }
 
-/// Holds back the notifications of matching alerts for a time.
+/// Suppresses the notifications of matching alerts for a period.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Silence {
-    /// Its number; 0 until it is stored.
+    /// Its ID, or 0 until it is stored.
     #[serde(skip)]
     pub id: i64,
     /// Only alerts of this rule.
@@ -247,9 +245,7 @@ pub struct Silence {
     pub subject: Option<String>,
     /// Only alerts in its author's scope.
     pub scope: Option<Scope>,
-    /// Why.
     pub comment: String,
-    /// Its author.
     pub created_by: String,
     /// When it began.
     pub created_at: UnixMillis,

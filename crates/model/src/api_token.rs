@@ -1,5 +1,5 @@
-//! Tokens for programs that call the API. Each belongs to the user who made it, or on whose behalf it was made, and
-//! never may do more than that user.
+//! API tokens. Each belongs to the user who created it, or on whose behalf it was created, and never has more
+//! permissions than that user.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use crate::scope::Scope;
 use crate::time::UnixMillis;
 use crate::user::Role;
 
-/// The number of an API token in the database.
+/// The database ID of an API token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ApiTokenId(pub i64);
 
@@ -23,11 +23,10 @@ impl fmt::Display for ApiTokenId {
 pub struct ApiTokenText(String);
 
 impl ApiTokenText {
-    /// What every token begins with, so that it is known for what it is without asking the database, and scanners
-    /// for leaked secrets find it.
+    /// The prefix of every token, which identifies it without a database lookup and lets secret scanners find it.
     pub const PREFIX: &'static str = "muster_api_";
 
-    /// The token of 32 random bytes.
+    /// Creates a token from 32 random bytes.
     pub fn from_random(random: [u8; 32]) -> Self {
         let digits = random.iter().map(|byte| format!("{byte:02x}"));
         Self(Self::PREFIX.to_owned() + &digits.collect::<String>())
@@ -38,7 +37,7 @@ impl ApiTokenText {
         &self.0
     }
 
-    /// What is stored.
+    /// Returns the hash that is stored in place of the token.
     pub fn hash(&self) -> TokenHash {
         TokenHash::of(&self.0)
     }
@@ -50,31 +49,29 @@ impl fmt::Debug for ApiTokenText {
     }
 }
 
-/// An API token as the server knows it.
+/// A stored API token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiToken {
-    /// Its number.
     pub id: ApiTokenId,
-    /// What its maker called it.
+    /// The label that its creator gave it.
     pub label: String,
-    /// What it was made for.
+    /// The role that it grants.
     pub role: Role,
-    /// Where at most; `None`: wherever its owner's role applies.
+    /// Restricts it to this scope. With `None`, it applies wherever its owner's role does.
     pub scope: Option<Scope>,
-    /// The user that it belongs to.
     pub owner: String,
-    /// When it was made.
+    /// When it was created.
     pub created_at: UnixMillis,
-    /// When it ends by itself.
+    /// When it expires.
     pub expires_at: Option<UnixMillis>,
     /// When it was revoked.
     pub revoked_at: Option<UnixMillis>,
-    /// When it was used last, to the minute.
+    /// When it was last used, to the minute.
     pub last_used_at: Option<UnixMillis>,
 }
 
 impl ApiToken {
-    /// Its name in the audit trail: labels need not be unique.
+    /// Returns its name in the audit log. Includes the ID, since labels need not be unique.
     pub fn name(&self) -> String {
         format!("{}#{}", self.label, self.id)
     }

@@ -1,8 +1,9 @@
-//! Which configuration an agent is to run. An assignment binds a configuration to the agents of a selector; a
-//! rollout brings it from one revision to another in batches. Pure: who is asked for, and what an answer means.
+//! Assignments decide which configuration an agent should run. An assignment binds a configuration to the agents that
+//! match a selector, and a rollout moves it from one revision to another in batches. This module is pure.
 //!
-//! Reading order: this file for the nouns, [`desired`] for what one agent gets, [`standing`] for how far it is,
-//! [`rollout`] for who is next, by a [`strategy`] and the gate in [`delivery`]. `store` has the rows, `fleet` acts.
+//! This file defines the core types. `desired` computes what one agent gets, `standing` its progress, and `rollout`
+//! which agents are released next, according to a `strategy` and the gate in `delivery`. `store` persists the state,
+//! and `fleet` acts on it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,21 +20,21 @@ pub mod standing;
 pub mod strategy;
 
 pub use damper::Damper;
-pub use desired::{By, Desired, desired};
+pub use desired::{Desired, DesiredSource, desired};
 pub use rollout::{Fault, FaultKind, Rollout, Step};
 pub use slot::Slot;
-pub use standing::{ConfigState, Held, Place, Standing};
+pub use standing::{ApplyStatus, ConfigPlacement, ConfigState, ReportedStatus};
 pub use strategy::Strategy;
 
-/// The number of a configuration in the database.
+/// The database ID of a configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct ConfigId(pub i64);
 
-/// The number of a revision in the database; unique over all configurations.
+/// The database ID of a revision, unique across all configurations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct RevisionId(pub i64);
 
-/// The number of an assignment in the database; a smaller one is older.
+/// The database ID of an assignment. A smaller one is older.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct AssignmentId(pub i64);
 
@@ -43,25 +44,25 @@ impl fmt::Display for AssignmentId {
     }
 }
 
-/// How many percent of the agents a batch has when nobody says otherwise.
+/// Default batch size, as a percentage of the agents.
 pub const DEFAULT_BATCH_PERCENT: u8 = 10;
 
 states! {
-    /// Where an assignment stands.
+    /// The state of an assignment.
     pub enum AssignmentState {
-        /// A rollout is under way.
+        /// A rollout is in progress.
         Rolling = "rolling",
         /// A rollout waits for an operator.
         Paused = "paused",
         /// Every agent gets the settled revision.
         Done = "done",
-        /// A rollout was given up: who has the new revision keeps it, nobody else gets it.
+        /// A rollout was aborted. Agents that have the new revision keep it, and no others get it.
         Aborted = "aborted",
-        /// The assignment is being taken away: agents are offered the empty configuration.
+        /// The assignment is being removed. Its agents are offered the empty configuration.
         Clearing = "clearing",
         /// A gate failed, and the released agents are returning to their previous revisions.
         RollingBack = "rolling back",
-        /// They have. Nobody else gets the target.
+        /// The rollback has finished. No other agents get the target.
         RolledBack = "rolled back",
     }
 }
@@ -72,7 +73,7 @@ impl fmt::Display for AssignmentState {
     }
 }
 
-/// A word that is no state of an assignment.
+/// Error from parsing an `AssignmentState`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("use rolling, paused, done, aborted, clearing, rolling back or rolled back")]
 pub struct UnknownState;
@@ -86,32 +87,30 @@ impl FromStr for AssignmentState {
     }
 }
 
-/// A configuration for the agents of a selector.
+/// Binds a configuration to the agents that match a selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
-    /// Its number.
     pub id: AssignmentId,
-    /// What is assigned.
+    /// The assigned configuration.
     pub config: ConfigId,
     /// The slot in which it competes with other assignments.
     pub slot: Slot,
-    /// To whom.
+    /// The agents that it applies to.
     pub selector: Selector,
-    /// The higher one wins where two assignments match; of equal ones the older.
+    /// If two assignments match, the higher priority wins. On a tie, the older one wins.
     pub priority: i32,
-    /// Where it stands.
     pub state: AssignmentState,
-    /// What everybody gets to whom no rollout granted anything; `None` before the first rollout is through.
+    /// The revision for agents without a grant, or `None` until the first rollout finishes.
     pub settled: Option<RevisionId>,
-    /// Where the rollout goes; `None` while there is none.
+    /// The revision being rolled out, or `None` if there is no rollout.
     pub target: Option<RevisionId>,
-    /// How many percent of the agents a batch has, 1 to 100.
+    /// Batch size as a percentage of the agents, 1 to 100.
     pub batch_percent: u8,
-    /// The same for the current or last rollout, which may have been started with its own value.
+    /// The batch percentage of the current or last rollout, which may have been started with its own value.
     pub rollout_percent: u8,
-    /// How many agents a batch of the rollout has.
+    /// Number of agents per batch in the rollout.
     pub batch_size: u64,
-    /// How many batches were released.
+    /// Number of batches released.
     pub batches: u32,
     /// The default strategy of its rollouts.
     pub strategy: Strategy,
@@ -123,18 +122,17 @@ pub struct Assignment {
     pub approval: ApprovalState,
     /// Why it is paused or was rolled back.
     pub pause: Option<Fault>,
-    /// Who made it.
+    /// The user who created it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
-    /// When an operator or the rollout changed it last.
+    /// When an operator or the rollout last changed it.
     pub updated_at: UnixMillis,
-    /// Counts the changes.
+    /// Incremented on every change.
     pub version: u64,
 }
 
 impl Assignment {
-    /// What its agents are to come to: where the rollout goes, else what is settled.
+    /// Returns the revision that its agents should converge on: the target, or else the settled one.
     pub fn goal(&self) -> Option<RevisionId> {
         self.target.or(self.settled)
     }
@@ -143,19 +141,19 @@ impl Assignment {
 /// The approval of a rollout's next stage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ApprovalState {
-    /// The current stage has not passed, or needs none.
+    /// The current stage has not passed, or needs no approval.
     #[default]
-    NotAsked,
-    /// It has passed, and the rollout waits.
+    NotRequested,
+    /// The stage has passed, and the rollout is waiting for approval.
     Pending,
-    /// An operator gave it.
-    Given,
+    /// An operator approved the next stage.
+    Approved,
 }
 
 /// What an agent has or had from the server in one slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum Given {
-    /// This revision, which may be another resource's.
+pub enum SlotContent {
+    /// This revision, which may belong to another resource.
     Revision(RevisionId),
     /// Nothing from the server: its own configuration or the empty one, no package, or no own telemetry.
     Empty,
@@ -163,46 +161,45 @@ pub enum Given {
     Unknown,
 }
 
-impl Given {
+impl SlotContent {
     /// The revision, if it is one.
     pub const fn revision(self) -> Option<RevisionId> {
         if let Self::Revision(revision) = self { Some(revision) } else { None }
     }
 }
 
-/// What a rollout gave to one agent.
+/// The record that a rollout released a revision to one agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Grant {
-    /// What it is to run.
+    /// The released revision.
     pub revision: RevisionId,
-    /// With which batch.
+    /// The batch that released it.
     pub batch: u32,
-    /// Whether it was well at that time.
+    /// Whether the agent was healthy at release.
     pub was_healthy: bool,
-    /// Whether an operator went on in spite of its fault.
+    /// Whether an operator resumed the rollout despite this agent's fault.
     pub forgiven: bool,
-    /// When.
     pub at: UnixMillis,
     /// What a rollback returns it to.
-    pub previous: Given,
-    /// Whether it was rolled back, and is to run `previous`.
+    pub previous: SlotContent,
+    /// Whether it was rolled back, so that it should run `previous`.
     pub reverted: bool,
     /// The gate that it failed.
     pub failure: Option<FaultKind>,
-    /// How it delivered telemetry before.
+    /// Its telemetry delivery before the release.
     pub baseline: Option<delivery::Baseline>,
 }
 
 impl Grant {
-    /// A grant that knows nothing of the agent's past.
+    /// Creates a grant with no previous state or baseline.
     pub const fn new(revision: RevisionId, batch: u32, was_healthy: bool, at: UnixMillis) -> Self {
-        let (previous, forgiven, reverted) = (Given::Unknown, false, false);
+        let (previous, forgiven, reverted) = (SlotContent::Unknown, false, false);
         Self { revision, batch, was_healthy, forgiven, at, previous, reverted, failure: None, baseline: None }
     }
 
-    /// What the agent is to run.
-    pub const fn given(&self) -> Given {
-        if self.reverted { self.previous } else { Given::Revision(self.revision) }
+    /// Returns what the agent should run.
+    pub const fn content(&self) -> SlotContent {
+        if self.reverted { self.previous } else { SlotContent::Revision(self.revision) }
     }
 
     /// Whether the agent is part of a rollout to this revision.
@@ -215,7 +212,7 @@ impl Grant {
 pub(crate) mod tests {
     use super::*;
 
-    /// An assignment of everything to everybody.
+    /// An assignment that matches all agents.
     pub(crate) fn assignment(id: i64) -> Assignment {
         Assignment {
             id: AssignmentId(id),
@@ -233,7 +230,7 @@ pub(crate) mod tests {
             strategy: Strategy::default(),
             rollout_strategy: Strategy::default(),
             rollout_started: UnixMillis(0),
-            approval: ApprovalState::NotAsked,
+            approval: ApprovalState::NotRequested,
             pause: None,
             created_by: "admin".to_owned(),
             created_at: UnixMillis(0),
@@ -243,7 +240,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn states_read_back() {
+    fn states_round_trip() {
         for state in AssignmentState::ALL {
             assert_eq!(state.as_str().parse(), Ok(state));
         }

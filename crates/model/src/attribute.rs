@@ -1,5 +1,5 @@
-//! Attributes of an agent with their types (S5): what `AgentDescription` says, kept without loss.
-//! Matching them is [`crate::selector`]; the database's index rows are made in `store`.
+//! Typed agent attributes (S5), converted losslessly from `AgentDescription`. `crate::selector` matches them and
+//! `store` indexes them.
 
 use std::fmt::{self, Write as _};
 
@@ -7,53 +7,46 @@ use crate::states::AttributeType;
 use bytes::Bytes;
 use opamp_proto::wire::{self, any_value::Value};
 
-/// A value of an attribute.
+/// An attribute value.
 ///
-/// Its text (`Display`) is what selectors compare and the console shows: a string as it is, `true`, `42`,
-/// `1.0`, bytes in base64, lists and maps as JSON.
+/// Selectors and the console use its `Display` form: strings verbatim, `true`, `42`, `1.0`, bytes in base64, lists and
+/// maps as JSON.
 #[derive(Debug, Clone, PartialEq)]
 pub enum AttributeValue {
     /// No value, or a value of a type newer than this version.
     Empty,
-    /// Text.
     String(String),
-    /// True or false.
     Bool(bool),
-    /// A whole number.
     Int(i64),
     /// A floating point number; its text always has a point, an exponent or a name (`NaN`, `inf`).
     Double(f64),
-    /// Bytes.
     Bytes(Bytes),
     /// A list, whose members can differ in type.
     Array(Vec<AttributeValue>),
-    /// Pairs in the order in which they came; a key can occur twice.
+    /// Key-value pairs in received order; keys may repeat.
     Map(Vec<Attribute>),
 }
 
 /// A named value.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Attribute {
-    /// Any text, also none.
+    /// May be empty.
     pub key: String,
-    /// The value.
     pub value: AttributeValue,
 }
 
-/// All attributes of an agent, in the order in which they came.
+/// An agent's attributes, in received order.
 ///
-/// A key that occurs several times keeps every value: [`Attributes::get`] gives the first, identifying ones
-/// before the others, and a selector is content with any of them.
+/// A repeated key keeps every value: `Attributes::get` returns the first, identifying attributes first, and a selector
+/// matches any of them.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Attributes {
-    /// What tells the agent apart from others (DESC-2).
+    /// Attributes that identify the agent (DESC-2).
     pub identifying: Vec<Attribute>,
-    /// What else is known of it.
     pub non_identifying: Vec<Attribute>,
 }
 
 impl Attribute {
-    /// A named value.
     pub fn new(key: impl Into<String>, value: AttributeValue) -> Self {
         Self { key: key.into(), value }
     }
@@ -75,7 +68,6 @@ impl AttributeValue {
         .as_str()
     }
 
-    /// The text of a string.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::String(text) => Some(text),
@@ -83,7 +75,7 @@ impl AttributeValue {
         }
     }
 
-    /// Whether the value's text is `text`. Spares the copy for strings.
+    /// Whether the `Display` form equals `text`. Does not allocate for strings.
     pub fn text_is(&self, text: &str) -> bool {
         match self {
             Self::String(own) => own == text,

@@ -1,5 +1,5 @@
-//! Credentials that agents enrol with. Only the hash of a token's text exists in the server; comparing goes
-//! by that hash, which is looked up, so no text is ever compared byte by byte.
+//! Enrolment tokens. The server stores only a token's hash and authenticates by looking it up, so tokens are never
+//! compared byte by byte.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use opamp_proto::hash::sha256;
 use crate::label::Labels;
 use crate::time::UnixMillis;
 
-/// The number of a credential in the database.
+/// Database ID of a credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct CredentialId(pub i64);
 
@@ -19,12 +19,12 @@ impl fmt::Display for CredentialId {
     }
 }
 
-/// SHA-256 of a secret text: of an enrolment token or of a session's cookie.
+/// SHA-256 of an enrolment token or session cookie.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TokenHash(pub [u8; 32]);
 
 impl TokenHash {
-    /// The hash of a text that someone presented.
+    /// Hashes a presented token.
     pub fn of(text: &str) -> Self {
         Self(sha256(text.as_bytes()))
     }
@@ -41,10 +41,10 @@ impl fmt::Debug for TokenHash {
 pub struct EnrolmentToken(String);
 
 impl EnrolmentToken {
-    /// What every token begins with, so that scanners for leaked secrets find it.
+    /// Token prefix, so that secret scanners can detect leaks.
     pub const PREFIX: &'static str = "mst_";
 
-    /// The token of 32 random bytes.
+    /// Encodes 32 random bytes as a token.
     pub fn from_random(random: [u8; 32]) -> Self {
         let mut text = String::with_capacity(Self::PREFIX.len() + 64);
         text.push_str(Self::PREFIX);
@@ -61,7 +61,7 @@ impl EnrolmentToken {
         &self.0
     }
 
-    /// What is stored.
+    /// Returns the hash to store.
     pub fn hash(&self) -> TokenHash {
         TokenHash::of(&self.0)
     }
@@ -73,55 +73,49 @@ impl fmt::Debug for EnrolmentToken {
     }
 }
 
-/// An enrolment token as the server knows it.
+/// A stored enrolment token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// Its number.
     pub id: CredentialId,
-    /// What the operator called it.
     pub label: String,
-    /// When it was made.
     pub created_at: UnixMillis,
-    /// From when on it enrols nobody new; agents that it enrolled stay.
+    /// When it stops enrolling new agents. Enrolled agents are unaffected.
     pub expires_at: Option<UnixMillis>,
-    /// When it was revoked: it serves nobody any more.
+    /// When it was revoked. A revoked token is rejected for all agents.
     pub revoked_at: Option<UnixMillis>,
-    /// When an agent used it last, to the minute.
+    /// Time of last use, to the minute.
     pub last_used_at: Option<UnixMillis>,
     /// How many agents are bound to it.
     pub agents: u64,
-    /// What it gives them.
     pub defaults: AgentDefaults,
 }
 
-/// What an enrolment token gives to its agents.
+/// Defaults for agents enrolled with a token.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AgentDefaults {
     /// The labels that an agent starts with.
     pub labels: Labels,
-    /// How long a disconnected agent is kept. `None`: as long as the server's setting says.
+    /// Retention of disconnected agents. `None` uses the server's setting.
     pub expiry: Option<Duration>,
 }
 
-/// What a credential is good for at a moment.
+/// Which agents a credential accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Validity {
-    /// Enrols new agents and serves those that it enrolled.
+    /// Accepts new and enrolled agents.
     Open,
-    /// Expired: serves only agents that it enrolled.
+    /// Expired: accepts only enrolled agents.
     KnownAgentsOnly,
-    /// Revoked.
     Revoked,
 }
 
 impl Credential {
-    /// What it is good for at `now`.
     pub fn validity(&self, now: UnixMillis) -> Validity {
         validity(self.expires_at, self.revoked_at, now)
     }
 }
 
-/// What a credential with these marks is good for at `now`.
+/// Returns the validity at `now` of a credential with these timestamps.
 pub fn validity(expires_at: Option<UnixMillis>, revoked_at: Option<UnixMillis>, now: UnixMillis) -> Validity {
     if revoked_at.is_some() {
         Validity::Revoked
@@ -146,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_credential_serves_known_agents_and_a_revoked_one_nobody() {
+    fn expired_credential_accepts_known_agents_and_revoked_one_none() {
         let (now, later) = (UnixMillis(1000), UnixMillis(1001));
         assert_eq!(validity(None, None, now), Validity::Open);
         assert_eq!(validity(Some(later), None, now), Validity::Open);

@@ -8,11 +8,11 @@ pub mod yaml;
 use std::fmt;
 
 states! {
-    /// How bad a problem is.
+    /// Severity of a diagnostic.
     pub enum Severity {
         /// The configuration is not accepted.
         Error = "error",
-        /// It is accepted, and somebody should look.
+        /// The configuration is accepted but should be reviewed.
         Warning = "warning",
     }
 }

@@ -1,7 +1,7 @@
-//! Which server, and which session of it, owns an agent's row. Both only grow, so that a late write of an
-//! older owner is seen to be late. Whether an agent is connected is derived from them, never stored.
+//! Epochs identify the server and session that own an agent's row. Both increase monotonically, so stale writes from a
+//! previous owner can be detected. Connection state is derived from them, never stored.
 
-/// The start of a server, counted in the database: each start takes the next number.
+/// One run of a server. Each start takes the next number from the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ServerEpoch(pub u64);
 
@@ -9,7 +9,6 @@ pub struct ServerEpoch(pub u64);
 /// Ordered in that order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SessionEpoch {
-    /// The server's start.
     pub server: ServerEpoch,
     /// Counted by the server; each new session of an agent has a greater number than its last.
     pub session: u64,

@@ -1,5 +1,4 @@
-//! The health that an agent reports, with its components (HEALTH-1 and following). Not what the server
-//! thinks of the connection: that is [`crate::state`].
+//! Agent-reported health, including components (HEALTH-1 and following). For the connection state, see `crate::state`.
 
 use opamp_proto::wire;
 
@@ -9,19 +8,18 @@ use crate::time::UnixMillis;
 /// The health of an agent or of one of its components.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct HealthTree {
-    /// Whether it works as it should.
     pub healthy: bool,
-    /// Free text of the agent's own (HEALTH-7).
+    /// Free-form status from the agent (HEALTH-7).
     pub status: String,
     /// The last error; empty when there is none.
     pub last_error: String,
-    /// Since when it runs; `None` while it does not (HEALTH-5).
+    /// `None` while it is not running (HEALTH-5).
     pub start_time: Option<UnixMillis>,
     /// When the status was observed.
     pub status_time: Option<UnixMillis>,
     /// Attributes of the component.
     pub attributes: Vec<Attribute>,
-    /// The parts, in the order of their names.
+    /// Sub-components, sorted by name.
     pub components: Vec<(String, HealthTree)>,
 }
 

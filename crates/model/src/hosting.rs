@@ -1,6 +1,5 @@
-//! Hosts and what runs on them, as the control plane knows it: a host, the projects, their services, releases and
-//! replicas, and deployments, which lead from one set of releases to another. What a service runs is [`crate::service`];
-//! what follows from all this is decided in `scheduler`.
+//! The control plane's model of hosts, projects, services, releases, replicas and deployments. Service specifications
+//! are in `crate::service`; scheduling decisions are in `scheduler`.
 
 mod adoption;
 mod deployment;
@@ -18,10 +17,10 @@ pub use deployment::{Deployment, DeploymentId, DeploymentItem, DeploymentState, 
 pub use host::{Host, HostMode, JoinToken, JoinTokenId, JoinTokenState};
 pub use mesh::{MeshHost, MeshSettings, Segment};
 pub use project::{
-    BadSubnet, FileKind, FileVersion, NetworkPlace, Project, RegistryCredential, Release, Service, Subnet,
-    VolumePlace,
+    BadSubnet, FileKind, FileVersion, NetworkPlacement, Project, RegistryCredential, Release, Service,
+    Subnet, VolumePlacement,
 };
 pub use registry_grant::RegistryGrant;
 pub use replica::{Address, Phase, Replica};
 pub use task::{JobContainer, Task, TaskDetails, TaskKind};
-pub use world::{ProjectWorld, Wanted};
+pub use world::{DesiredReplicas, ProjectSnapshot};

@@ -1,35 +1,34 @@
-//! Labels: what operators say of an agent, beside what the agent says of itself. A selector takes a label as one more
-//! value of its key, see [`crate::Selector::matches_labelled`].
+//! Operator-set agent labels, as opposed to agent-reported attributes. A selector treats a label as an additional value
+//! of its key; see `Selector::matches_labelled`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use opamp_proto::hash::sha256;
 
-use crate::name::is_unseen;
+use crate::name::is_invisible;
 
 /// The labels of an agent, by key.
 pub type Labels = BTreeMap<String, String>;
 
-/// The most labels of one agent.
+/// Maximum number of labels per agent.
 pub const MAX_LABELS: usize = 64;
-/// The longest key, in characters.
+/// Maximum key length, in characters.
 pub const MAX_KEY: usize = 63;
-/// The longest value, in bytes.
+/// Maximum value length, in bytes.
 pub const MAX_VALUE: usize = 63;
 
-/// Why something is no label.
+/// Label validation error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidLabel {
-    /// A key that breaks the rule.
     #[error(
         "invalid label key {0:?}; use up to {MAX_KEY} letters, digits and . _ / -, starting with a letter \
          or digit"
     )]
     Key(String),
-    /// A value that is too long or cannot be seen.
+    /// The value is too long or has a non-printable character.
     #[error("the value of {0:?} exceeds {MAX_VALUE} bytes or has a non-printable character")]
     Value(String),
-    /// One key both ways.
+    /// The key is both set and removed.
     #[error("cannot both set and remove {0:?}")]
     Both(String),
     /// More than [`MAX_LABELS`].
@@ -37,12 +36,12 @@ pub enum InvalidLabel {
     TooMany,
 }
 
-/// A number that labels have in common only with equal ones: what `ETag` and `If-Match` compare.
+/// Returns a hash of the labels, for `ETag` and `If-Match`.
 pub fn version(labels: &Labels) -> u64 {
     let mut text = Vec::new();
     for (key, value) in labels {
         text.extend_from_slice(key.as_bytes());
-        // Keys and values hold no controls.
+        // Keys and values contain no control characters, so NUL is a safe separator.
         text.push(0);
         text.extend_from_slice(value.as_bytes());
         text.push(0);
@@ -51,12 +50,12 @@ pub fn version(labels: &Labels) -> u64 {
     u64::from_be_bytes([0, a, b, c, d, e, f, g])
 }
 
-/// What is to become of labels: some set, some removed.
+/// Labels to set and remove.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LabelChange {
     set: Labels,
     remove: BTreeSet<String>,
-    /// Whether labels that are not set go.
+    /// Whether labels not in `set` are removed.
     replaces: bool,
 }
 
@@ -80,16 +79,16 @@ impl LabelChange {
         Ok(Self { set, remove: BTreeSet::new(), replaces: true })
     }
 
-    /// Whether it can change nothing.
+    /// Whether it is a no-op.
     pub fn is_empty(&self) -> bool {
         self.set.is_empty() && self.remove.is_empty() && !self.replaces
     }
 
-    /// What labels become. [`InvalidLabel::TooMany`] when they would be more than an agent may have.
+    /// Returns the resulting labels, or `InvalidLabel::TooMany` if they exceed the limit.
     pub fn apply(&self, before: &Labels) -> Result<Labels, InvalidLabel> {
-        let stays = |key: &String| !self.replaces && !self.remove.contains(key);
-        let kept = before.iter().filter(|(key, _)| stays(key));
-        let mut after: Labels = kept.map(|(key, value)| (key.clone(), value.clone())).collect();
+        let is_retained = |key: &String| !self.replaces && !self.remove.contains(key);
+        let retained = before.iter().filter(|(key, _)| is_retained(key));
+        let mut after: Labels = retained.map(|(key, value)| (key.clone(), value.clone())).collect();
         after.extend(self.set.iter().map(|(key, value)| (key.clone(), value.clone())));
         if after.len() > MAX_LABELS { Err(InvalidLabel::TooMany) } else { Ok(after) }
     }
@@ -101,7 +100,7 @@ fn check(labels: &Labels) -> Result<(), InvalidLabel> {
     }
     for (key, value) in labels {
         check_key(key)?;
-        if value.len() > MAX_VALUE || value.chars().any(is_unseen) {
+        if value.len() > MAX_VALUE || value.chars().any(is_invisible) {
             return Err(InvalidLabel::Value(key.clone()));
         }
     }
@@ -109,10 +108,10 @@ fn check(labels: &Labels) -> Result<(), InvalidLabel> {
 }
 
 fn check_key(key: &str) -> Result<(), InvalidLabel> {
-    let is_good = key.len() <= MAX_KEY
+    let is_valid = key.len() <= MAX_KEY
         && key.starts_with(|c: char| c.is_ascii_alphanumeric())
         && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._/-".contains(&byte));
-    if is_good { Ok(()) } else { Err(InvalidLabel::Key(key.chars().take(64).collect())) }
+    if is_valid { Ok(()) } else { Err(InvalidLabel::Key(key.chars().take(64).collect())) }
 }
 
 #[cfg(test)]
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_label_is_refused() {
+    fn invalid_labels_are_rejected() {
         let key = |key: &str| LabelChange::replacing(labels(&[(key, "")])).err();
         for bad in ["", "-a", "a b", "ä", &"a".repeat(64)] {
             assert_eq!(key(bad), Some(InvalidLabel::Key(bad.to_owned())));
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_has_no_more_labels_than_it_may() {
+    fn label_count_is_limited() {
         let many: Labels = (0..64).map(|n| (format!("k{n}"), String::new())).collect();
         let one = LabelChange::try_new(labels(&[("x", "")]), []).unwrap();
         assert_eq!(one.apply(&many), Err(InvalidLabel::TooMany));

@@ -1,10 +1,10 @@
-//! Nouns of the control plane: agents, attributes, selectors, states, credentials. Pure: no clock, no file,
-//! no socket; `now` and random bytes come in as arguments. The database rows are `store`'s, the JSON shapes
-//! are `api`'s; both convert from these types.
+//! The control plane's domain model: agents, attributes, selectors, states and credentials. The crate does no I/O; the
+//! time and random bytes are passed as arguments. Database rows are in `store` and JSON types in `api`; both convert
+//! from these types.
 //!
-//! Reading order: [`attribute`], [`label`] and [`selector`], [`agent`] with [`state`], [`health`], [`remote_config`] and
-//! [`replacement`]; [`service`], [`hosting`]; then [`credential`], [`user`] and [`api_token`]; the small types [`time`] and
-//! [`epoch`].
+//! Reading order: [`attribute`], [`label`] and [`selector`], [`agent`] with [`state`], [`health`], [`remote_config`]
+//! and [`replacement`]; [`service`], [`hosting`]; then [`credential`], [`user`] and [`api_token`]; the small types
+//! [`time`] and [`epoch`].
 
 #[macro_use]
 pub mod states;
@@ -37,7 +37,8 @@ pub mod user;
 pub use agent::{AgentDetail, AgentFacts, AgentParts, AgentSummary};
 pub use api_token::{ApiToken, ApiTokenId, ApiTokenText};
 pub use assignment::{
-    Assignment, AssignmentId, AssignmentState, ConfigId, ConfigState, Grant, Place, RevisionId, Slot,
+    Assignment, AssignmentId, AssignmentState, ConfigId, ConfigPlacement, ConfigState, Grant, RevisionId,
+    Slot,
 };
 pub use attribute::{Attribute, AttributeValue, Attributes};
 pub use credential::{Credential, CredentialId, EnrolmentToken, TokenHash};

@@ -1,41 +1,41 @@
-//! Texts that people give to things. One rule for all of them: what cannot be seen, or turns around what can, is no
-//! part of a name, since two names that look alike would be two things.
+//! Validation of user-supplied names. Invisible and bidirectional control characters are rejected, because they allow
+//! distinct names that look identical.
 
-/// Why a text is no label.
+/// Name validation error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidLabel {
-    /// Nothing, or only spaces.
+    /// Empty or only spaces.
     #[error("must not be empty")]
     Empty,
     /// Longer than this many characters.
     #[error("must have at most {0} characters")]
     TooLong(usize),
-    /// It holds this character.
+    /// Contains this invisible character.
     #[error("must not contain the invisible or formatting character U+{0:04X}")]
-    Unseen(u32),
+    Invisible(u32),
 }
 
-/// A label without the spaces around it: 1 to `most` characters, all of which can be seen.
-pub fn label(text: &str, most: usize) -> Result<&str, InvalidLabel> {
+/// Trims spaces and checks that the label has 1 to `max_chars` characters, all visible.
+pub fn label(text: &str, max_chars: usize) -> Result<&str, InvalidLabel> {
     let text = text.trim_matches(' ');
     if text.is_empty() {
         return Err(InvalidLabel::Empty);
     }
-    if text.chars().count() > most {
-        return Err(InvalidLabel::TooLong(most));
+    if text.chars().count() > max_chars {
+        return Err(InvalidLabel::TooLong(max_chars));
     }
-    seen(text)?;
+    check_visible(text)?;
     Ok(text)
 }
 
-/// Refuses a text of one line that holds what cannot be seen. It may be empty.
-pub fn seen(text: &str) -> Result<(), InvalidLabel> {
-    text.chars().find(|c| is_unseen(*c)).map_or(Ok(()), |c| Err(InvalidLabel::Unseen(u32::from(c))))
+/// Rejects single-line text that contains invisible characters. Empty text is accepted.
+pub fn check_visible(text: &str) -> Result<(), InvalidLabel> {
+    text.chars().find(|c| is_invisible(*c)).map_or(Ok(()), |c| Err(InvalidLabel::Invisible(u32::from(c))))
 }
 
-/// Whether a character has no shape of its own: controls, marks of direction, characters without width, spaces that
-/// are no plain space, fillers, variation selectors and tags.
-pub fn is_unseen(c: char) -> bool {
+/// Whether a character has no glyph: controls, bidirectional marks, zero-width characters, whitespace other than a
+/// plain space, fillers, variation selectors and tags.
+pub fn is_invisible(c: char) -> bool {
     c.is_control()
         || (c.is_whitespace() && c != ' ')
         || matches!(u32::from(c),
@@ -45,7 +45,7 @@ pub fn is_unseen(c: char) -> bool {
             | 0x1BCA0..=0x1BCA3 | 0x1D173..=0x1D17A | 0xE0000..=0xE0FFF)
 }
 
-/// Whether a text can be the name of a user: `[a-z0-9][a-z0-9._@-]{0,62}`.
+/// Whether `text` is a valid user name: `[a-z0-9][a-z0-9._@-]{0,62}`.
 pub fn is_user_name(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     matches!(text.as_bytes(), [first, rest @ ..]
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_is_seen_as_it_is() {
+    fn label_is_trimmed_and_length_checked() {
         for text in ["ci", "CI of the web shop (prod)", "Zürich 東京 №5", "a"] {
             assert_eq!(label(&format!("  {text} "), 100), Ok(text));
         }
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_seen_or_turns_text_around_is_refused() {
+    fn invisible_and_bidi_characters_are_rejected() {
         for c in [
             '\0',
             '\n',
@@ -91,9 +91,9 @@ mod tests {
             '\u{fe0f}',
             '\u{e0041}',
         ] {
-            assert_eq!(label(&format!("a{c}b"), 100), Err(InvalidLabel::Unseen(u32::from(c))), "{:?}", c);
+            assert_eq!(label(&format!("a{c}b"), 100), Err(InvalidLabel::Invisible(u32::from(c))), "{:?}", c);
         }
-        assert_eq!(seen(""), Ok(()));
+        assert_eq!(check_visible(""), Ok(()));
     }
 
     #[test]

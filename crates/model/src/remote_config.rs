@@ -1,4 +1,4 @@
-//! What an agent says of the remote configuration that it received last (RCFG-6).
+//! An agent's reported status for its last received remote configuration (RCFG-6).
 
 use std::fmt;
 
@@ -13,21 +13,18 @@ pub const METRICS_CAPABILITY: &str = "io.muster.supervisor.metrics";
 pub const OUTPUT_CAPABILITY: &str = "io.muster.supervisor.output";
 
 states! {
-    /// How far the agent is with it.
+    /// Status of the last received remote configuration.
     pub enum RemoteConfigStatus {
-        /// Nothing is said, or a value newer than this version.
+        /// Not reported, or a value unknown to this version.
         Unset = "unset",
-        /// It runs with it.
         Applied = "applied",
-        /// It is at it.
         Applying = "applying",
-        /// It could not.
         Failed = "failed",
     }
 }
 
 impl RemoteConfigStatus {
-    /// The status of a wire number.
+    /// Converts from the protobuf enum value.
     pub fn from_wire(number: i32) -> Self {
         match RemoteConfigStatuses::try_from(number) {
             Ok(RemoteConfigStatuses::Applied) => Self::Applied,
@@ -44,14 +41,13 @@ impl fmt::Display for RemoteConfigStatus {
     }
 }
 
-/// The agent's last word on its remote configuration.
+/// The agent's last reported remote configuration status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteConfigState {
-    /// How far it is.
     pub status: RemoteConfigStatus,
-    /// The `config_hash` that it speaks of; empty when it received none.
+    /// The `config_hash` that the status refers to; empty if none was received.
     pub hash: Vec<u8>,
-    /// Why it failed; empty otherwise.
+    /// Error message; empty unless it failed.
     pub error: String,
 }
 

@@ -1,10 +1,9 @@
-//! Whether a new agent is an old one that came back with another instance_uid. A pure rule; finding the
-//! candidates is `store`'s.
+//! Detects whether a new agent is an old one that restarted with another `instance_uid`. `store` finds the candidates.
 
 use crate::agent::AgentFacts;
 use crate::time::UnixMillis;
 
-/// What tells whether two agents are the same program at the same place. Empty text means "not said".
+/// The attributes that identify the same service on the same host. An empty string means not reported.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Identity {
     /// `service.instance.id`.
@@ -19,10 +18,10 @@ pub struct Identity {
     pub host: String,
 }
 
-/// Why a new agent is taken for the successor of an old one.
+/// Why a new agent is considered the replacement of an old one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Replacement {
-    /// Both report the same `service.instance.id` and nothing of their services differs.
+    /// Same `service.instance.id`, service name and namespace.
     SameInstance,
     /// Same host (`host.id`, or `host.name` when the new one has no id), same service and namespace.
     SameHostAndService,
@@ -30,27 +29,22 @@ pub enum Replacement {
 
 /// A new agent.
 #[derive(Debug, Clone, Copy)]
-pub struct Arrival<'a> {
-    /// What it says of itself.
+pub struct NewAgent<'a> {
     pub identity: &'a Identity,
-    /// When it was seen for the first time.
     pub first_seen: UnixMillis,
 }
 
 /// An old agent that is disconnected.
 #[derive(Debug, Clone, Copy)]
-pub struct Departure<'a> {
-    /// What it said of itself.
+pub struct DisconnectedAgent<'a> {
     pub identity: &'a Identity,
-    /// When it was heard last.
     pub last_seen: UnixMillis,
 }
 
-impl Arrival<'_> {
-    /// Whether this agent came in place of `old`. The caller vouches that `old` is disconnected: an agent that
-    /// is connected is never replaced, however alike it is. One that was still heard after the new one had
-    /// come was another agent beside it.
-    pub fn replaces(&self, old: &Departure<'_>) -> Option<Replacement> {
+impl NewAgent<'_> {
+    /// Whether this agent replaces `old`. The caller guarantees that `old` is disconnected: a connected agent is never
+    /// replaced. If `old` was seen after this agent appeared, they are distinct agents.
+    pub fn replaces(&self, old: &DisconnectedAgent<'_>) -> Option<Replacement> {
         if old.last_seen > self.first_seen {
             return None;
         }
@@ -59,7 +53,7 @@ impl Arrival<'_> {
 }
 
 impl Identity {
-    /// Whether both are the same program at the same place, and by what.
+    /// Returns the matching rule if both identify the same agent.
     pub fn is_same_as(&self, old: &Self) -> Option<Replacement> {
         if self.name != old.name || self.namespace != old.namespace {
             return None;
@@ -123,11 +117,11 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_was_heard_after_the_other_came_is_another_agent() {
+    fn agent_seen_after_the_new_one_appeared_is_not_replaced() {
         let (old, new) = (agent("i1", "collector", "h1", "a"), agent("i2", "collector", "h1", "a"));
-        let replaces = |came, heard| {
-            let old = Departure { identity: &old, last_seen: UnixMillis(heard) };
-            Arrival { identity: &new, first_seen: UnixMillis(came) }.replaces(&old)
+        let replaces = |first_seen, last_seen| {
+            let old = DisconnectedAgent { identity: &old, last_seen: UnixMillis(last_seen) };
+            NewAgent { identity: &new, first_seen: UnixMillis(first_seen) }.replaces(&old)
         };
         assert_eq!(replaces(10, 10), Some(Replacement::SameHostAndService));
         assert_eq!(replaces(10, 11), None);

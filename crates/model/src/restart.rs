@@ -5,7 +5,7 @@ use crate::states::RestartState;
 /// The state of an agent that has no outcome yet.
 pub const REQUESTED: &str = RestartState::Requested.as_str();
 
-/// What is known of an agent since the command was queued.
+/// An agent's observed state since the command was queued.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Observation {
     /// The start time in its health report before the command; 0: none.

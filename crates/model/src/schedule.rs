@@ -7,7 +7,7 @@ use jiff::{Timestamp, ZonedDateTime};
 
 use crate::UnixMillis;
 
-/// The longest expression, in bytes.
+/// Maximum expression length, in bytes.
 const MAX_EXPRESSION: usize = 200;
 
 /// A cron expression and the time zone that it is read in.
@@ -17,13 +17,11 @@ pub struct Schedule {
     zone: TimeZone,
 }
 
-/// Why a schedule is not valid.
+/// Error from parsing a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSchedule {
-    /// The expression is wrong.
     #[error("invalid cron expression: {0}; write five fields such as \"30 3 * * *\", or @hourly or @daily")]
     Expression(String),
-    /// The zone is unknown.
     #[error("unknown time zone {0:?}; use an IANA name such as Europe/Berlin")]
     Zone(String),
 }
@@ -53,7 +51,7 @@ impl Schedule {
         self.cron.find_next_occurrence(&self.local(after)?, false).ok().map(|it| millis(&it))
     }
 
-    /// The latest occurrence after `last`, up to and including `now`. Earlier missed ones are passed over.
+    /// Returns the latest occurrence after `last`, up to and including `now`. Earlier missed ones are skipped.
     pub fn due(&self, last: UnixMillis, now: UnixMillis) -> Option<UnixMillis> {
         let first = self.next(last).filter(|it| *it <= now)?;
         let latest = self.cron.find_previous_occurrence(&self.local(now)?, true).ok().map(|it| millis(&it));

@@ -9,10 +9,10 @@ use host_proto::id::ProjectId;
 use serde::{Deserialize, Serialize};
 
 use crate::label::{LabelChange, Labels};
-use crate::selector::{LABEL_PREFIX, Requirement, Selector, Test};
+use crate::selector::{LABEL_PREFIX, Predicate, Requirement, Selector};
 use crate::user::Role;
 
-/// The most entries in each list of a scope that is read from text.
+/// Maximum number of entries in each list of a parsed scope.
 pub const MAX_ENTRIES: usize = 100;
 
 /// Projects, hosts, agents and configurations. Each list is a union, and an empty one allows nothing of its kind.
@@ -42,7 +42,7 @@ pub struct Pattern(String);
 #[serde(try_from = "String", into = "String")]
 pub struct LabelSet(Labels);
 
-/// Why text is no scope.
+/// Error from parsing a scope.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidScope {
     /// Not a [`Pattern`].
@@ -57,7 +57,7 @@ pub enum InvalidScope {
 }
 
 impl Scope {
-    /// Reads the four lists.
+    /// Parses the four lists.
     pub fn parse(
         projects: &[String],
         hosts: &[String],
@@ -81,7 +81,7 @@ impl Scope {
         })
     }
 
-    /// The role that can be held within `scope`. Administration cannot be limited, so a scope ends at operator.
+    /// Caps a role for `scope`. Admin rights cannot be scoped, so the highest scoped role is operator.
     pub fn cap(role: Role, scope: Option<&Self>) -> Role {
         if scope.is_some() { role.min(Role::Operator) } else { role }
     }
@@ -145,7 +145,7 @@ impl Scope {
         set.and(&LabelSet(named))?;
         let is_implied = |it: &Requirement| {
             let key = it.key().strip_prefix(LABEL_PREFIX).unwrap_or(it.key());
-            matches!(it.test(), Test::Is(value) if set.0.get(key) == Some(value))
+            matches!(it.predicate(), Predicate::Is(value) if set.0.get(key) == Some(value))
         };
         let rest = selector.requirements().iter().filter(|it| !is_implied(it)).cloned();
         Selector::try_new(set.requirements().chain(rest).collect()).ok()
@@ -204,7 +204,7 @@ impl Scope {
 fn required_labels(selector: &Selector, or_attributes: bool) -> Labels {
     let label = |it: &Requirement| {
         let key = it.key().strip_prefix(LABEL_PREFIX).or(or_attributes.then(|| it.key()))?;
-        let Test::Is(value) = it.test() else { return None };
+        let Predicate::Is(value) = it.predicate() else { return None };
         Some((key.to_owned(), value.clone()))
     };
     selector.requirements().iter().filter_map(label).collect()
@@ -236,15 +236,14 @@ impl LabelSet {
         self.0.iter().all(|(key, value)| labels.get(key) == Some(value))
     }
 
-    /// The labels.
     pub const fn labels(&self) -> &Labels {
         &self.0
     }
 
-    /// The set as requirements of a selector that attributes cannot meet.
+    /// Returns the set as label-only selector requirements, which attributes cannot satisfy.
     pub fn requirements(&self) -> impl Iterator<Item = Requirement> {
         self.0.iter().filter_map(|(key, value)| {
-            Requirement::try_new(format!("{LABEL_PREFIX}{key}"), Test::Is(value.clone())).ok()
+            Requirement::try_new(format!("{LABEL_PREFIX}{key}"), Predicate::Is(value.clone())).ok()
         })
     }
 
@@ -275,12 +274,12 @@ impl TryFrom<String> for LabelSet {
         if text == "*" {
             return Ok(Self(Labels::new()));
         }
-        let read = Selector::parse(&text).ok().and_then(|selector| {
+        let parsed = Selector::parse(&text).ok().and_then(|selector| {
             let labels = required_labels(&selector, true);
             let is_whole = !labels.is_empty() && labels.len() == selector.requirements().len();
             (is_whole && LabelChange::replacing(labels.clone()).is_ok()).then_some(Self(labels))
         });
-        read.ok_or_else(|| InvalidScope::Selector(text.chars().take(64).collect()))
+        parsed.ok_or_else(|| InvalidScope::Selector(text.chars().take(64).collect()))
     }
 }
 
@@ -298,7 +297,8 @@ impl From<LabelSet> for String {
 
 impl fmt::Display for LabelSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let one = |(key, value): (&String, &String)| Requirement::try_new(key, Test::Is(value.clone())).ok();
+        let one =
+            |(key, value): (&String, &String)| Requirement::try_new(key, Predicate::Is(value.clone())).ok();
         let parts: Vec<_> = self.0.iter().filter_map(one).map(|it| it.to_string()).collect();
         if parts.is_empty() { f.write_str("*") } else { f.write_str(&parts.join(",")) }
     }

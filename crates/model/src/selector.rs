@@ -1,6 +1,6 @@
-//! Selectors over attributes, in the syntax of Kubernetes label selectors: `service.name=otelcol,
-//! env in (prod,staging),!drained`. One syntax tree; matched in memory here and in SQL by `store`, and a
-//! property test there holds both together. Reading text is [`parse`].
+//! Attribute selectors in the syntax of Kubernetes label selectors: `service.name=otelcol,env in
+//! (prod,staging),!drained`. The same syntax tree is evaluated in memory here and in SQL by `store`, where a property
+//! test checks that the two agree. The parser is in `parse`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,17 +14,17 @@ mod tests;
 
 pub use parse::ParseError;
 
-/// The longest text that is read, in bytes.
+/// Maximum selector length, in bytes.
 pub const MAX_TEXT: usize = 4096;
-/// The most requirements in one selector.
+/// Maximum number of requirements in a selector.
 pub const MAX_REQUIREMENTS: usize = 32;
-/// The most values in one list.
+/// Maximum number of values in a list.
 pub const MAX_VALUES: usize = 100;
 
 /// Before a key, restricts a requirement to labels: `label:team=shop` ignores an attribute named `team`.
 pub const LABEL_PREFIX: &str = "label:";
 
-/// Requirements that an agent must all meet. None: every agent.
+/// A conjunction of requirements. An empty selector matches every agent.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Selector {
     requirements: Vec<Requirement>,
@@ -34,13 +34,13 @@ pub struct Selector {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Requirement {
     key: String,
-    test: Test,
+    predicate: Predicate,
 }
 
-/// What is required of a key. Values are compared as text, see [`crate::AttributeValue`]; a key with several values
-/// is equal to each of them.
+/// The condition on a key. Values are compared as text (see `AttributeValue`); a key with several values equals each of
+/// them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Test {
+pub enum Predicate {
     /// `key=value`
     Is(String),
     /// `key!=value`; also met by an agent without the key, as in Kubernetes.
@@ -55,10 +55,9 @@ pub enum Test {
     Missing,
 }
 
-/// Why parts make no selector.
+/// Error from constructing a selector.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSelector {
-    /// A key without a letter.
     #[error("a key must not be empty")]
     EmptyKey,
     /// `in ()`.
@@ -73,12 +72,11 @@ pub enum InvalidSelector {
 }
 
 impl Selector {
-    /// The selector that every agent meets.
+    /// Returns the selector that matches every agent.
     pub const fn everything() -> Self {
         Self { requirements: Vec::new() }
     }
 
-    /// A selector of these requirements.
     pub fn try_new(requirements: Vec<Requirement>) -> Result<Self, InvalidSelector> {
         if requirements.len() > MAX_REQUIREMENTS {
             return Err(InvalidSelector::TooManyRequirements);
@@ -86,85 +84,84 @@ impl Selector {
         Ok(Self { requirements })
     }
 
-    /// Reads a selector; empty text is [`Selector::everything`].
+    /// Parses a selector. Empty text matches every agent.
     pub fn parse(text: &str) -> Result<Self, ParseError> {
         parse::selector(text)
     }
 
-    /// The requirements.
     pub fn requirements(&self) -> &[Requirement] {
         &self.requirements
     }
 
-    /// Whether every agent meets it.
+    /// Whether it matches every agent.
     pub fn is_everything(&self) -> bool {
         self.requirements.is_empty()
     }
 
-    /// Whether an agent with these attributes meets it.
+    /// Whether it matches these attributes.
     pub fn matches(&self, attributes: &Attributes) -> bool {
         self.requirements.iter().all(|requirement| requirement.matches(attributes))
     }
 
-    /// Whether an agent with these attributes and labels meets it. A label is one more value of its key.
+    /// Whether it matches these attributes and labels. A label is an additional value of its key.
     pub fn matches_labelled(&self, attributes: &Attributes, labels: &Labels) -> bool {
         self.requirements.iter().all(|requirement| requirement.matches_labelled(attributes, labels))
     }
 }
 
 impl Requirement {
-    /// A requirement on a key.
-    pub fn try_new(key: impl Into<String>, test: Test) -> Result<Self, InvalidSelector> {
+    pub fn try_new(key: impl Into<String>, predicate: Predicate) -> Result<Self, InvalidSelector> {
         let key = key.into();
         if key.is_empty() {
             return Err(InvalidSelector::EmptyKey);
         }
-        if let Test::In(values) | Test::NotIn(values) = &test {
+        if let Predicate::In(values) | Predicate::NotIn(values) = &predicate {
             match values.len() {
                 0 => return Err(InvalidSelector::EmptyList),
                 1..=MAX_VALUES => {}
                 _ => return Err(InvalidSelector::TooManyValues),
             }
         }
-        Ok(Self { key, test })
+        Ok(Self { key, predicate })
     }
 
-    /// The key.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// What is required of it.
-    pub fn test(&self) -> &Test {
-        &self.test
+    pub fn predicate(&self) -> &Predicate {
+        &self.predicate
     }
 
-    /// Whether an agent with these attributes meets it.
+    /// Whether it matches these attributes.
     pub fn matches(&self, attributes: &Attributes) -> bool {
         self.is_met(attributes, None)
     }
 
-    /// Whether an agent with these attributes and labels meets it.
+    /// Whether it matches these attributes and labels.
     pub fn matches_labelled(&self, attributes: &Attributes, labels: &Labels) -> bool {
         let key = self.key.strip_prefix(LABEL_PREFIX).unwrap_or(&self.key);
         self.is_met(attributes, labels.get(key).map(String::as_str))
     }
 
-    /// `label` is one more value of the key.
+    /// `label` is an additional value of the key.
     fn is_met(&self, attributes: &Attributes, label: Option<&str>) -> bool {
-        let counts = !self.key.starts_with(LABEL_PREFIX);
-        let mut values = attributes.iter().filter(|one| counts && one.key == self.key).map(|one| &one.value);
+        let uses_attributes = !self.key.starts_with(LABEL_PREFIX);
+        let mut values = attributes
+            .iter()
+            .filter(|attribute| uses_attributes && attribute.key == self.key)
+            .map(|attribute| &attribute.value);
         let mut has_one_of = |texts: &[String]| {
             label.is_some_and(|label| texts.iter().any(|text| text == label))
                 || values.any(|value| texts.iter().any(|text| value.text_is(text)))
         };
-        match &self.test {
-            Test::Is(text) => has_one_of(std::slice::from_ref(text)),
-            Test::IsNot(text) => !has_one_of(std::slice::from_ref(text)),
-            Test::In(texts) => has_one_of(texts),
-            Test::NotIn(texts) => !has_one_of(texts),
-            Test::Exists => label.is_some() || values.next().is_some(),
-            Test::Missing => label.is_none() && values.next().is_none(),
+        match &self.predicate {
+            Predicate::Is(text) => has_one_of(std::slice::from_ref(text)),
+            Predicate::IsNot(text) => !has_one_of(std::slice::from_ref(text)),
+            Predicate::In(texts) => has_one_of(texts),
+            Predicate::NotIn(texts) => !has_one_of(texts),
+            Predicate::Exists => label.is_some() || values.next().is_some(),
+            Predicate::Missing => label.is_none() && values.next().is_none(),
         }
     }
 }
@@ -178,7 +175,7 @@ impl FromStr for Selector {
 }
 
 impl fmt::Display for Selector {
-    /// Text that [`Selector::parse`] reads back to the same selector.
+    /// The output round-trips through `Selector::parse`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, requirement) in self.requirements.iter().enumerate() {
             if index > 0 {
@@ -193,13 +190,13 @@ impl fmt::Display for Selector {
 impl fmt::Display for Requirement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let key = Word(&self.key);
-        match &self.test {
-            Test::Is(value) => write!(f, "{key}={}", Word(value)),
-            Test::IsNot(value) => write!(f, "{key}!={}", Word(value)),
-            Test::In(values) => write!(f, "{key} in ({})", List(values)),
-            Test::NotIn(values) => write!(f, "{key} notin ({})", List(values)),
-            Test::Exists => write!(f, "{key}"),
-            Test::Missing => write!(f, "!{key}"),
+        match &self.predicate {
+            Predicate::Is(value) => write!(f, "{key}={}", Word(value)),
+            Predicate::IsNot(value) => write!(f, "{key}!={}", Word(value)),
+            Predicate::In(values) => write!(f, "{key} in ({})", List(values)),
+            Predicate::NotIn(values) => write!(f, "{key} notin ({})", List(values)),
+            Predicate::Exists => write!(f, "{key}"),
+            Predicate::Missing => write!(f, "!{key}"),
         }
     }
 }

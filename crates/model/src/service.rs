@@ -1,6 +1,6 @@
-//! What a service is to run, as a release stores it: the container, how many of it, where, how it is updated and which
-//! ports it has. The document is our own: Compose files are read into it by [`compose`], and nothing in it is
-//! Compose's. What would only be a default is not written, so that a field that is added later changes no hash.
+//! The service specification that a release stores: container, scale, placement, update strategy and ports. The format
+//! is Muster's own; Compose files are converted to it by `compose`. Default values are omitted, so adding a field
+//! changes no hash.
 //!
 //! Reading order: here, [`image`], [`mount`], [`net`], [`health`], [`limits`], [`rollout`], [`project`].
 
@@ -31,47 +31,45 @@ pub use job::{JobSpec, Overlap};
 pub use limits::{Logging, Resources, Restart, Security, Stop, Ulimit};
 pub use mount::{FileAccess, Mount, MountSource};
 pub use net::{Attachment, ExtraHost, HostAddress, Port, Protocol};
-pub use project::{DEFAULT_NETWORK, JoinedNetwork, NetworkSpec, Shared, VolumeSpec};
+pub use project::{DEFAULT_NETWORK, JoinedNetwork, NetworkSpec, SharedResources, VolumeSpec};
 pub use rollout::{Condition, Dependency, Order, Placement, Reservation, Scale, Spread, Update};
 
-/// The version of the document that this program writes, and the newest that it reads.
+/// The format version that this build writes, and the newest that it reads.
 pub const FORMAT: u32 = 1;
 /// The key in [`ServiceSpec::image_pins`] that applies to every host.
 pub const ANY_HOST: &str = "*";
-/// The most replicas of a service.
+/// Maximum number of replicas per service.
 pub const MAX_REPLICAS: u32 = 1000;
-/// The longest name of a service, network, volume, secret or config, in bytes.
+/// Maximum length of a service, network, volume, secret or config name, in bytes.
 pub const MAX_RESOURCE_NAME: usize = 100;
-/// The longest name of a project, in bytes.
+/// Maximum length of a project name, in bytes.
 pub const MAX_NAME: usize = 55;
 
-/// What a service is to run.
+/// A service's specification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
     /// The version of this document: [`FORMAT`].
     pub format: u32,
-    /// What each replica is. A change of it replaces the replicas; a change of anything else does not.
+    /// Changing this replaces the replicas; changing other fields does not.
     pub container: ContainerSpec,
-    /// How many replicas.
     pub scale: Scale,
-    /// On which hosts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement: Placement,
-    /// How one release follows another.
+    /// The update strategy.
     pub update: Update,
-    /// Ports of the host that lead to the replicas, in their order.
+    /// Published host ports, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<Port>,
     /// Domains that the ingress routes to the replicas, by name and path.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub domains: Vec<domain::Domain>,
-    /// Services of the same project that come first, by name.
+    /// Dependencies in the same project, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub depends_on: Vec<Dependency>,
-    /// What the networks and volumes are that it names. No part of the container: a network is opened and closed where it
-    /// is.
+    /// Definitions of the networks and volumes that it uses. Not part of `container`, because a network is opened or
+    /// closed in place.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub shared: Shared,
+    pub shared: SharedResources,
     /// Whether it runs to completion: a replica is ready only when it has exited with 0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_shot: bool,
@@ -85,80 +83,77 @@ pub struct ServiceSpec {
     /// Its jobs, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub jobs: BTreeMap<String, JobSpec>,
-    /// How a new release is tried on a share of the requests.
+    /// Canary settings for new releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<canary::CanarySpec>,
-    /// What happens when the image's tag moves.
+    /// What happens when the image's tag points to a new digest.
     #[serde(default, skip_serializing_if = "is_default")]
     pub image_updates: image_update::ImageUpdates,
 }
 
-/// What each replica of a service is.
+/// The container specification of a service's replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerSpec {
-    /// The image.
     pub image: ImageRef,
     /// If it was built for several platforms, the image of each; `image` is the first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub platform_images: BTreeMap<String, ImageRef>,
-    /// When the image is fetched.
+    /// Image pull policy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pull: Pull,
-    /// Instead of the image's entrypoint. An empty list takes it away.
+    /// Overrides the image's entrypoint. An empty list clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entrypoint: Option<Vec<String>>,
-    /// Instead of the image's command. An empty list takes it away.
+    /// Overrides the image's command. An empty list clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Vec<String>>,
     /// An absolute path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub working_dir: Option<String>,
-    /// A name or number, with a group after a colon.
+    /// `user[:group]`, as names or IDs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// The name that the container has for itself.
+    /// The container's hostname.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
-    /// Environment variables.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
-    /// Labels of the container. None begins with `muster.`, which are ours.
+    /// Container labels. The `muster.` prefix is reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// What is mounted, by target; no target occurs twice.
+    /// Mounts, sorted by target. Targets are unique.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<Mount>,
-    /// Networks of the project, by name; no network occurs twice.
+    /// Network attachments, sorted by name. Networks are unique.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<Attachment>,
-    /// Lines of the container's hosts file, by name.
+    /// Entries for the container's `/etc/hosts`, sorted by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_hosts: Vec<ExtraHost>,
-    /// How to see whether a replica is well. Without one the image's own check stands.
+    /// Health check; defaults to the image's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<Health>,
-    /// How much of the host a replica may use.
+    /// Resource limits per replica.
     #[serde(default, skip_serializing_if = "is_default")]
     pub resources: Resources,
-    /// Limits of its processes, by the names of `setrlimit` in lower case.
+    /// Process limits, by lowercase `setrlimit` name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ulimits: BTreeMap<String, Ulimit>,
-    /// What happens when it exits.
+    /// Restart policy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restart: Restart,
-    /// Whether a host that has booted starts it only after the server has confirmed it.
+    /// Whether a rebooted host waits for the server's confirmation before starting it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_server: bool,
-    /// How it is stopped.
+    /// Stop signal and grace period.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stop: Stop,
-    /// How much of its output is kept.
+    /// Log retention.
     #[serde(default, skip_serializing_if = "is_default")]
     pub logging: Logging,
-    /// What it may do.
     #[serde(default, skip_serializing_if = "is_default")]
     pub security: Security,
-    /// Whether a small first process passes signals on and collects dead children.
+    /// Whether to run an init process that forwards signals and reaps zombies.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub init: bool,
     /// Further Engine API fields.
@@ -167,12 +162,12 @@ pub struct ContainerSpec {
     /// Content of its relative bind mounts, by [`bind::subpath`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub uploads: BTreeMap<String, bind::Archive>,
-    /// Its part in the project's telemetry.
+    /// Its role in the project's telemetry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub telemetry: Option<TelemetryRole>,
 }
 
-/// A service's part in `x-muster.telemetry`.
+/// A service's role in `x-muster.telemetry`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TelemetryRole {
@@ -185,24 +180,23 @@ pub enum TelemetryRole {
     },
 }
 
-/// Why a stored document is not read.
+/// Error from parsing a stored specification.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidSpec {
-    /// It is no document of this kind.
     #[error("is not a valid service spec")]
     Json(#[from] serde_json::Error),
-    /// A newer program wrote it.
+    /// Written by a newer version.
     #[error("has format {0}; this version reads up to {FORMAT}")]
     Newer(u32),
 }
 
 impl ServiceSpec {
-    /// The document as it is stored. The same specification always gives the same text.
+    /// Serializes the specification deterministically.
     pub fn to_json(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string(self)
     }
 
-    /// Reads a stored document.
+    /// Parses a stored specification.
     pub fn from_json(text: &str) -> Result<Self, InvalidSpec> {
         /// Read first, since a newer document may have another shape.
         #[derive(Deserialize)]
@@ -265,14 +259,14 @@ impl ServiceSpec {
         self.container.image.digest().or(pin.map(String::as_str))
     }
 
-    /// Whether replicas must not be started elsewhere on their own: there is to be only one, or they have data.
+    /// Whether replicas must not be rescheduled automatically, because the service is a singleton or has data.
     pub fn is_bound(&self) -> bool {
         self.scale == Scale::Singleton || self.container.has_volume()
     }
 }
 
 impl ContainerSpec {
-    /// A replica of this image and nothing else.
+    /// Creates a specification with this image and default settings.
     pub fn new(image: ImageRef) -> Self {
         Self {
             image,
@@ -308,28 +302,27 @@ impl ContainerSpec {
         std::iter::once(&self.image).chain(self.platform_images.values().filter(|it| **it != self.image))
     }
 
-    /// What `spec_hash` is the hash of: equal containers give equal texts. Files are named and not contained, so that
-    /// whoever hashes adds which versions of them are meant.
+    /// Returns the canonical JSON that `spec_hash` covers. It names files without including them, so the caller must
+    /// add their versions to the hash.
     pub fn canonical(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string(self)
     }
 
-    /// Whether data of it outlives a replica.
+    /// Whether it has data that outlives a replica.
     pub fn has_volume(&self) -> bool {
-        let lasts = |mount: &Mount| match &mount.source {
+        let is_persistent = |mount: &Mount| match &mount.source {
             MountSource::Volume { .. } => mount.bind_subpath().is_none_or(|path| {
                 !mount.read_only && !self.uploads.get(path).is_some_and(|it| it.text_file)
             }),
             MountSource::HostPath { path, .. } => !host_proto::desired::is_time_zone(path, mount.read_only),
             _ => false,
         };
-        self.mounts.iter().any(lasts)
+        self.mounts.iter().any(is_persistent)
     }
 }
 
-/// What people should know of several replicas with volumes: these are on one host. Nothing when there is one replica, or no
-/// volume.
-pub fn shared_volumes(replicas: u32, volumes: &[&str], host: Option<&str>) -> Option<String> {
+/// Returns a warning that replicas sharing volumes all run on one host. `None` for a single replica or no volumes.
+pub fn shared_volumes_warning(replicas: u32, volumes: &[&str], host: Option<&str>) -> Option<String> {
     let (noun, verb) = match volumes {
         [] => return None,
         [_] => ("volume", "is"),
@@ -337,21 +330,21 @@ pub fn shared_volumes(replicas: u32, volumes: &[&str], host: Option<&str>) -> Op
     };
     let names = volumes.join(", ");
     let host = host.filter(|name| !name.is_empty()).unwrap_or("one host");
-    let words = format!(
+    let warning = format!(
         "its {replicas} replicas share the {noun} {names}, which {verb} on {host}: all of them run there"
     );
-    (replicas > 1).then_some(words)
+    (replicas > 1).then_some(warning)
 }
 
-/// Whether a text can name a service, network, volume, secret or config: `[a-zA-Z0-9._-]+` as in Compose, with at most
-/// [`MAX_RESOURCE_NAME`] bytes and not only dots.
+/// Whether `text` is a valid service, network, volume, secret or config name: `[a-zA-Z0-9._-]+` as in Compose, at most
+/// `MAX_RESOURCE_NAME` bytes, and not only dots.
 pub fn is_resource_name(text: &str) -> bool {
     text.len() <= MAX_RESOURCE_NAME
         && text.bytes().any(|byte| byte != b'.')
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
-/// Whether a text can name a project: `[a-z0-9][a-z0-9_-]*` as in Compose, with at most [`MAX_NAME`] bytes.
+/// Whether `text` is a valid project name: `[a-z0-9][a-z0-9_-]*` as in Compose, at most `MAX_NAME` bytes.
 pub fn is_name(text: &str) -> bool {
     let plain = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();

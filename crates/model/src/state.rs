@@ -1,18 +1,18 @@
-//! The words for an agent's connection, and the rule that says when a connected agent has gone silent.
-//! Pings, timers and the table of sessions are `opamp-server`'s.
+//! Agent connection states, and the rule for when a connected agent is silent. Pings, timers and the session table are
+//! in `opamp-server`.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
 states! {
-    /// How an agent is connected, as operators read it.
+    /// An agent's connection state.
     pub enum ConnectionState {
-        /// A WebSocket is open, or a poller comes when it should.
+        /// A WebSocket is open, or a polling agent is on schedule.
         Connected = "connected",
         /// Still connected as far as the server knows, but overdue: see [`Liveness::silent_after`].
         Silent = "silent",
-        /// It said so, its connection ended, or its server did.
+        /// The agent announced a disconnect, its connection closed, or its server stopped.
         Disconnected = "disconnected",
     }
 }
@@ -23,7 +23,7 @@ impl fmt::Display for ConnectionState {
     }
 }
 
-/// A word that is no connection state.
+/// Error from parsing a `ConnectionState`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid connection state {0:?}; use connected, silent or disconnected")]
 pub struct UnknownState(pub String);
@@ -40,10 +40,9 @@ impl FromStr for ConnectionState {
 }
 
 states! {
-    /// What an agent speaks.
+    /// An agent's OpAMP transport.
     #[derive(serde::Serialize, serde::Deserialize)]
     pub enum Transport {
-        /// A WebSocket.
         WebSocket = "websocket",
         /// Plain HTTP: the agent polls.
         Http = "http",
@@ -56,34 +55,35 @@ impl fmt::Display for Transport {
     }
 }
 
-/// No poller is called silent sooner: 30 s is the usual polling interval (HTTP-9, HB-3), and one lost poll is ordinary.
+/// Minimum time before a polling agent counts as silent: 30 s is the usual interval (HTTP-9, HB-3), and one lost poll
+/// is normal.
 pub const MIN_SILENCE: Duration = Duration::from_secs(90);
 
-/// What is known of an agent's rhythm.
+/// An agent's expected message timing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Liveness {
-    /// What it speaks.
     pub transport: Transport,
-    /// The heartbeat interval that this server set and the agent took (HB-15); `None` when we set none,
-    /// for then no interval may be assumed (HB-5). Zero means that we switched heartbeats off (HB-17).
-    pub interval_set: Option<Duration>,
-    /// The gap that a poller keeps, see [`PollGap`].
-    pub usual_gap: Option<Duration>,
+    /// The heartbeat interval that this server set and the agent accepted (HB-15). `None` if none was set, in which
+    /// case no interval may be assumed (HB-5). Zero means heartbeats are disabled (HB-17).
+    pub heartbeat_interval: Option<Duration>,
+    /// The observed poll interval; see `PollGap`.
+    pub poll_interval: Option<Duration>,
 }
 
 impl Liveness {
-    /// How long after its last message the agent counts as silent; `None`: never by its messages alone.
+    /// Returns how long after its last message the agent counts as silent; `None` if message timing alone never makes
+    /// it silent.
     ///
-    /// An interval that we set may be missed by two intervals, so that the agent is silent three intervals
-    /// after its last message. Other WebSocket agents are judged by ping. A poller is silent three of its usual gaps after its last
-    /// poll, at least [`MIN_SILENCE`].
+    /// With a server-set heartbeat, an agent may be two intervals late, so it is silent three intervals after its last
+    /// message. Other WebSocket agents are checked by ping. A polling agent is silent after three of its usual
+    /// intervals, but no sooner than `MIN_SILENCE`.
     pub fn silent_after(&self) -> Option<Duration> {
         let by_interval =
-            self.interval_set.filter(|interval| !interval.is_zero()).map(|interval| interval * 3);
+            self.heartbeat_interval.filter(|interval| !interval.is_zero()).map(|interval| interval * 3);
         match self.transport {
             Transport::WebSocket => by_interval,
             Transport::Http => {
-                let by_gap = self.usual_gap.map(|gap| gap * 3);
+                let by_gap = self.poll_interval.map(|gap| gap * 3);
                 Some(by_interval.or(by_gap).unwrap_or(MIN_SILENCE).max(MIN_SILENCE))
             }
         }
@@ -95,16 +95,16 @@ impl Liveness {
     }
 }
 
-/// The gap that a poller keeps, learnt from its polls: rises at once, falls slowly, so that one early poll
-/// does not make the next one late. Four bytes per agent.
+/// Estimates an agent's poll interval. The estimate rises immediately and decays slowly, so that one early poll does
+/// not make the next look late. Four bytes per agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PollGap(u32);
 
 impl PollGap {
-    /// A gap is believed up to one hour; a longer one was an outage.
+    /// Longer gaps are treated as outages and ignored.
     pub const MAX: Duration = Duration::from_secs(3600);
 
-    /// Takes the gap between two polls.
+    /// Records the time between two polls.
     pub fn observe(&mut self, gap: Duration) {
         if gap > Self::MAX {
             return;
@@ -113,8 +113,8 @@ impl PollGap {
         self.0 = if gap >= self.0 { gap } else { self.0 - (self.0 - gap) / 8 };
     }
 
-    /// The gap; `None` before the second poll.
-    pub fn usual(self) -> Option<Duration> {
+    /// Returns the estimate; `None` before the second poll.
+    pub fn estimate(self) -> Option<Duration> {
         (self.0 > 0).then(|| Duration::from_millis(u64::from(self.0)))
     }
 }
@@ -126,11 +126,11 @@ mod tests {
     const S: fn(u64) -> Duration = Duration::from_secs;
 
     fn liveness(transport: Transport, interval: Option<u64>, gap: Option<u64>) -> Liveness {
-        Liveness { transport, interval_set: interval.map(S), usual_gap: gap.map(S) }
+        Liveness { transport, heartbeat_interval: interval.map(S), poll_interval: gap.map(S) }
     }
 
     #[test]
-    fn hb_13_an_agent_is_silent_when_two_of_our_intervals_late() {
+    fn hb_13_agent_is_silent_when_two_heartbeats_late() {
         let agent = liveness(Transport::WebSocket, Some(30), None);
         assert!(!agent.is_silent(S(90)));
         assert!(agent.is_silent(Duration::from_millis(90_001)));
@@ -138,13 +138,13 @@ mod tests {
     }
 
     #[test]
-    fn hb_5_a_websocket_agent_without_our_interval_is_never_silent_by_its_messages() {
+    fn hb_5_websocket_agent_without_heartbeat_is_never_silent() {
         assert_eq!(liveness(Transport::WebSocket, None, Some(30)).silent_after(), None);
         assert_eq!(liveness(Transport::WebSocket, Some(0), None).silent_after(), None);
     }
 
     #[test]
-    fn close_8_a_poller_is_judged_by_its_gap_and_not_before_90_seconds() {
+    fn close_8_poller_is_silent_after_three_intervals_and_at_least_90_seconds() {
         assert_eq!(liveness(Transport::Http, None, None).silent_after(), Some(S(90)));
         assert_eq!(liveness(Transport::Http, None, Some(10)).silent_after(), Some(S(90)));
         assert_eq!(liveness(Transport::Http, None, Some(300)).silent_after(), Some(S(900)));
@@ -152,22 +152,22 @@ mod tests {
     }
 
     #[test]
-    fn close_8_the_gap_rises_at_once_and_falls_slowly_and_an_outage_is_no_gap() {
+    fn close_8_poll_gap_rises_immediately_decays_slowly_and_ignores_outages() {
         let mut gap = PollGap::default();
-        assert_eq!(gap.usual(), None);
+        assert_eq!(gap.estimate(), None);
         gap.observe(S(30));
         gap.observe(S(1));
-        assert!(gap.usual() > Some(S(26)));
+        assert!(gap.estimate() > Some(S(26)));
         gap.observe(S(7200));
-        assert!(gap.usual() < Some(S(30)));
+        assert!(gap.estimate() < Some(S(30)));
         for _ in 0..100 {
             gap.observe(S(1));
         }
-        assert!(gap.usual() < Some(S(2)));
+        assert!(gap.estimate() < Some(S(2)));
     }
 
     #[test]
-    fn a_state_word_reads_back_and_another_word_is_refused() {
+    fn state_round_trips_and_unknown_name_is_rejected() {
         for state in ConnectionState::ALL {
             assert_eq!(state.to_string().parse(), Ok(state));
         }

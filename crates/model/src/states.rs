@@ -57,7 +57,7 @@ stored_states! {
         Configs = "configs",
     }
 
-    /// What has become of a Git source's latest commit.
+    /// The sync state of a Git source's latest commit.
     pub enum SourceState {
         Syncing = "syncing",
         Waiting = "waiting",
@@ -75,7 +75,7 @@ states! {
         User = "user",
         /// A program with an API token.
         Token = "token",
-        /// The server itself, or whoever has its machine.
+        /// The server itself, or someone with access to its machine.
         System = "system",
     }
 
@@ -86,7 +86,7 @@ states! {
         Failed = "failed",
     }
 
-    /// What a server stores its state in.
+    /// A server's database backend.
     pub enum Database {
         Sqlite = "sqlite",
         Postgresql = "postgresql",

@@ -1,5 +1,4 @@
-//! A moment of the wall clock, as it is stored and shown. Not the protocol's clock: that is
-//! `opamp_proto::Moment`, which only counts forward.
+//! Wall-clock timestamps, as stored and displayed. The protocol uses the monotonic `opamp_proto::Moment` instead.
 
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use std::time::Duration;
 pub struct UnixMillis(pub i64);
 
 impl UnixMillis {
-    /// Milliseconds since 1970 from the nanoseconds that OpAMP counts; 0 there means "not known" (HEALTH-5).
+    /// Converts from OpAMP's nanoseconds, where 0 means unknown (HEALTH-5).
     pub const fn from_wire_nanos(nanos: u64) -> Option<Self> {
         match nanos {
             0 => None,
@@ -18,19 +17,19 @@ impl UnixMillis {
         }
     }
 
-    /// The moment `duration` later; stops at the end of what can be counted.
+    /// Adds `duration`, saturating.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(self.0.saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)))
     }
 
-    /// The moment `duration` earlier; stops at the beginning of what can be counted.
+    /// Subtracts `duration`, saturating.
     #[must_use]
     pub fn before(self, duration: Duration) -> Self {
         Self(self.0.saturating_sub(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)))
     }
 
-    /// How long ago `earlier` was; zero when it was not.
+    /// Returns the time since `earlier`, or zero if that is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }

@@ -1,5 +1,5 @@
-//! Trust in agents: who is admitted, who waits for approval, and when a credential is issued, renewed or retired.
-//! An agent that only ever used an enrolment token has no [`Record`] and counts as approved.
+//! Agent trust: admission, approval, and the issuing, renewal and retirement of credentials. An agent that only ever
+//! used an enrolment token has no `Record` and counts as approved.
 
 mod policy;
 
@@ -31,7 +31,7 @@ pub enum Presented {
 /// A certificate or token issued to one agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Issued {
-    /// Counts the agent's credentials.
+    /// Per-agent sequence number.
     pub serial: i64,
     /// SHA-256 of the certificate (DER) or token.
     pub fingerprint: TokenHash,
@@ -41,13 +41,11 @@ pub struct Issued {
     pub csr_key: Option<Vec<u8>>,
     /// The encrypted private key or token, if the server generated it.
     pub sealed: Option<Vec<u8>>,
-    /// When it was issued.
     pub issued_at: UnixMillis,
-    /// When it stops working.
     pub expires_at: UnixMillis,
     /// Whether the agent has switched to it.
     pub in_use: bool,
-    /// Whether a rotation replaces it.
+    /// Whether a rotation is replacing it.
     pub old: bool,
 }
 
@@ -57,7 +55,7 @@ impl Issued {
         if self.certificate.is_some() { Kind::Certificate } else { Kind::Token }
     }
 
-    /// When two thirds of its lifetime are over.
+    /// Returns the time at two thirds of its lifetime.
     pub fn renew_at(&self) -> UnixMillis {
         self.issued_at.after(self.expires_at.since(self.issued_at) * 2 / 3)
     }
@@ -75,7 +73,6 @@ pub struct Csr {
 /// One agent's approval and credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// The agent.
     pub uid: InstanceUid,
     /// Whether it is trusted.
     pub approval: Approval,
@@ -138,7 +135,6 @@ pub struct Order {
     pub kind: Kind,
     /// The public key to certify; `None`: the server generates the key.
     pub csr_key: Option<Vec<u8>>,
-    /// How long it is valid.
     pub lifetime: Duration,
 }
 
@@ -161,14 +157,14 @@ impl Record {
 
     /// The credential that the agent has switched to.
     pub fn in_use(&self) -> Option<&Issued> {
-        self.credentials.iter().find(|one| one.in_use)
+        self.credentials.iter().find(|credential| credential.in_use)
     }
 
     /// The agent's credential that a connection presented.
     pub fn presented(&self, presented: Presented) -> Option<&Issued> {
         self.credentials
             .iter()
-            .find(|one| presented == Presented::Own { owner: self.uid, serial: one.serial })
+            .find(|credential| presented == Presented::Own { owner: self.uid, serial: credential.serial })
     }
 
     /// The public key of the CSR that waits for approval.
@@ -191,9 +187,9 @@ impl Record {
         self.approval == Approval::Approved && presented != Presented::Shared(Origin::Anonymous)
     }
 
-    /// Checks that a connection may speak for this agent.
+    /// Checks that a connection may act as this agent.
     pub fn check(&self, presented: Presented, now: UnixMillis) -> Result<(), Denied> {
-        let valid = |one: &Issued| now < one.expires_at;
+        let valid = |credential: &Issued| now < credential.expires_at;
         match presented {
             _ if self.is_blocked() => Err(Denied::Blocked),
             Presented::Own { owner, .. } if owner == self.uid => {
@@ -220,7 +216,7 @@ impl Record {
         *self = Self { serial: self.serial, ..Self::new(self.uid, self.origin, approval, now) };
     }
 
-    /// Applies a decision; whether it applied.
+    /// Applies a decision. Returns whether it was applicable.
     pub fn decide(&mut self, action: Action, by: &str, now: UnixMillis) -> bool {
         match action {
             Action::Approve if self.is_waiting() => {
@@ -230,25 +226,33 @@ impl Record {
             Action::Reject if self.approval == Approval::Pending => self.restart(Approval::Rejected, now),
             Action::Reject => return self.csr.take_if(|csr| !csr.approved).is_some(),
             Action::Revoke if self.approval != Approval::Revoked => {
-                (self.approval, self.csr) = (Approval::Revoked, None);
+                self.approval = Approval::Revoked;
+                self.csr = None;
                 // The fingerprints stay, so that the credentials are recognised and refused.
-                self.credentials.iter_mut().for_each(|one| (one.sealed, one.in_use) = (None, false));
+                self.credentials
+                    .iter_mut()
+                    .for_each(|credential| (credential.sealed, credential.in_use) = (None, false));
             }
             Action::Reset if self.approval != Approval::Pending => self.restart(Approval::Pending, now),
             Action::Rotate if self.approval == Approval::Approved => {
-                self.credentials.iter_mut().for_each(|one| one.old = true);
+                self.credentials.iter_mut().for_each(|credential| credential.old = true);
                 return !self.credentials.is_empty();
             }
             _ => return false,
         }
-        (self.since, self.decided_by) = (now, Some(by.to_owned()));
+        self.since = now;
+        self.decided_by = Some(by.to_owned());
         true
     }
 
-    /// Takes a valid CSR. It needs no approval if it is a renewal, or if the policy issues the agent a credential anyway.
+    /// Records a valid CSR. It needs no approval if it is a renewal, or if the policy issues the agent a credential
+    /// anyway.
     pub fn request(&mut self, key: &[u8], presented: Presented, policy: &Policy) {
-        let offered =
-            self.credentials.last().filter(|one| !one.in_use).and_then(|one| one.csr_key.as_deref());
+        let offered = self
+            .credentials
+            .last()
+            .filter(|credential| !credential.in_use)
+            .and_then(|credential| credential.csr_key.as_deref());
         if offered == Some(key) || self.csr.as_ref().is_some_and(|csr| csr.key == key) {
             return;
         }
@@ -260,7 +264,7 @@ impl Record {
         }
     }
 
-    /// Approves a waiting agent if a rule matches; whether one did.
+    /// Approves a pending agent if a rule matches. Returns whether one did.
     pub fn apply_rules(&mut self, policy: &Policy, attributes: &Attributes, now: UnixMillis) -> bool {
         let rule = policy.rules.iter().find(|rule| rule.matches(self.origin, attributes));
         rule.is_some_and(|rule| self.decide(Action::Approve, &format!("rule {}", rule.name), now))
@@ -268,13 +272,14 @@ impl Record {
 
     /// The agent has switched to the credential that it presented: older ones stop working.
     pub fn confirm(&mut self, presented: Presented) {
-        let Some(serial) = self.presented(presented).map(|one| one.serial) else { return };
-        self.credentials.retain(|one| one.serial >= serial);
-        self.credentials.iter_mut().for_each(|one| one.in_use = one.serial == serial);
+        let Some(serial) = self.presented(presented).map(|credential| credential.serial) else { return };
+        self.credentials.retain(|credential| credential.serial >= serial);
+        self.credentials.iter_mut().for_each(|credential| credential.in_use = credential.serial == serial);
         self.predecessor = None;
     }
 
-    /// The credential that is due. Without `tls` the server sees no client certificates and issues tokens.
+    /// Returns the credential to issue, if one is due. Without `tls` the server sees no client certificates and issues
+    /// tokens.
     pub fn order(&self, policy: &Policy, tls: bool, now: UnixMillis) -> Option<Order> {
         if self.approval != Approval::Approved || self.is_waiting() {
             return None;
@@ -298,11 +303,16 @@ impl Record {
         self.csr = None;
         self.credentials.push(Issued { serial: self.serial, ..issued });
         let newest = self.serial;
-        self.credentials.retain(|one| one.in_use || newest - one.serial < MAX_UNUSED as i64);
+        self.credentials
+            .retain(|credential| credential.in_use || newest - credential.serial < MAX_UNUSED as i64);
     }
 
     /// The next renewal or expiry.
     pub fn next_deadline(&self, now: UnixMillis) -> Option<UnixMillis> {
-        self.credentials.iter().flat_map(|one| [one.renew_at(), one.expires_at]).filter(|at| *at > now).min()
+        self.credentials
+            .iter()
+            .flat_map(|credential| [credential.renew_at(), credential.expires_at])
+            .filter(|at| *at > now)
+            .min()
     }
 }

@@ -1,4 +1,4 @@
-//! People who sign in, and their sessions. Passwords are hashed by the control plane; here they are opaque.
+//! Users and their sessions. Password hashes are computed by the control plane and opaque here.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,18 +7,18 @@ use crate::credential::TokenHash;
 use crate::scope::Scope;
 use crate::time::UnixMillis;
 
-/// The number of a user in the database.
+/// Database ID of a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct UserId(pub i64);
 
 states! {
-    /// What a user or an API token may do. Each role may do what those before it may.
+    /// The role of a user or API token. Each role includes the permissions of those before it.
     pub enum Role {
-        /// Look.
+        /// Read-only access.
         Viewer = "viewer",
         /// Change what agents get: configurations, assignments, labels, views, enrolment tokens.
         Operator = "operator",
-        /// Everything: users, the API tokens of others, the audit trail's export.
+        /// Full access, including users, other users' API tokens and audit log export.
         Admin = "admin",
     }
 }
@@ -29,7 +29,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// A word that is no role.
+/// Error from parsing a `Role`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid role {0:?}; use viewer, operator or admin")]
 pub struct UnknownRole(pub String);
@@ -45,24 +45,21 @@ impl FromStr for Role {
     }
 }
 
-/// A user.
+/// A user account.
 #[derive(Clone, PartialEq, Eq)]
 pub struct User {
-    /// The number.
     pub id: UserId,
     /// The name to sign in with.
     pub name: String,
-    /// What the user may do.
     pub role: Role,
-    /// Where; `None`: everywhere.
+    /// Where the role applies; `None` means everywhere.
     pub scope: Option<Scope>,
     /// The password's hash in PHC form (argon2id).
     pub password_hash: String,
-    /// When the user was made.
     pub created_at: UnixMillis,
-    /// Since when the user may not sign in.
+    /// When the user was disabled.
     pub disabled_at: Option<UnixMillis>,
-    /// Counts the changes to the user.
+    /// Incremented on each change.
     pub version: u64,
 }
 
@@ -83,24 +80,20 @@ impl fmt::Debug for User {
     }
 }
 
-/// A session of a user.
+/// A user's login session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
     /// SHA-256 of the cookie or bearer token.
     pub hash: TokenHash,
-    /// Whose it is.
     pub user: UserId,
-    /// The name of that user.
     pub user_name: String,
-    /// What that user may do now.
+    /// The user's current role.
     pub role: Role,
-    /// Where; `None`: everywhere.
+    /// Where the role applies; `None` means everywhere.
     pub scope: Option<Scope>,
-    /// SHA-256 of the CSRF token that goes with it.
+    /// SHA-256 of the session's CSRF token.
     pub csrf_hash: TokenHash,
-    /// When it began.
     pub created_at: UnixMillis,
-    /// When it ends.
     pub expires_at: UnixMillis,
 }
 
@@ -109,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_may_do_what_the_lesser_ones_may_and_reads_back() {
+    fn roles_are_ordered_and_round_trip() {
         assert!(Role::Viewer < Role::Operator && Role::Operator < Role::Admin);
         for role in Role::ALL {
             assert_eq!(role.as_str().parse(), Ok(role));

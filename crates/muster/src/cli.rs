@@ -72,19 +72,19 @@ pub(crate) struct Global {
 }
 
 impl Cli {
-    /// Reads the command line; help, and what makes no sense, end the program here.
+    /// Parses the command line. Exits on `--help` and usage errors.
     pub(crate) fn read() -> Self {
-        let matches = Self::exact().get_matches();
+        let matches = Self::full_command().get_matches();
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }
 
-    /// Every command and flag.
-    pub(crate) fn exact() -> clap::Command {
+    /// The complete command definition, with grouped help.
+    pub(crate) fn full_command() -> clap::Command {
         help::grouped(with_negative_numbers(Self::command()))
     }
 }
 
-/// `-1` where a value belongs is a value that is out of range, and not a flag that nobody knows.
+/// Treats `-1` in value position as an out-of-range value rather than an unknown flag.
 fn with_negative_numbers(command: clap::Command) -> clap::Command {
     let allow = |argument: clap::Arg| match argument.get_action().takes_values() {
         true => argument.allow_negative_numbers(true),
@@ -93,7 +93,7 @@ fn with_negative_numbers(command: clap::Command) -> clap::Command {
     command.mut_args(allow).mut_subcommands(with_negative_numbers)
 }
 
-/// A count that can be 0.
+/// Parses a non-negative integer.
 fn count(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "it must be a whole number, 0 or more".to_owned())
 }
@@ -470,8 +470,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_sound() {
-        Cli::exact().debug_assert();
+    fn command_definition_is_valid() {
+        Cli::full_command().debug_assert();
     }
 
     #[test]
@@ -481,14 +481,14 @@ mod tests {
             &["muster", "server", "--agent-threads", "-1"],
             &["muster", "agents", "list", "--limit", "-1"],
         ] {
-            let text = Cli::exact().try_get_matches_from(arguments).unwrap_err().to_string();
+            let text = Cli::full_command().try_get_matches_from(arguments).unwrap_err().to_string();
             assert!(text.contains("'-1'") && text.contains(arguments[arguments.len() - 2]), "{text}");
             assert!(!text.contains("unexpected argument"), "{text}");
         }
     }
 
     #[test]
-    fn model_10_without_a_setting_agents_are_served_on_port_4320() {
+    fn model_10_default_opamp_port_is_4320() {
         let command = Cli::command();
         for name in ["server", "dev"] {
             let sub = command.find_subcommand(name).unwrap();
@@ -514,7 +514,7 @@ mod tests {
     }
 
     #[test]
-    fn the_unit_of_the_guide_starts_a_server_with_flags_that_there_are() {
+    fn documented_systemd_unit_uses_valid_server_flags() {
         let unit = include_str!("../../../docs/operations/muster.service");
         let start = unit.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/")).unwrap();
         let cli = Cli::try_parse_from(start.split(' ')).unwrap();

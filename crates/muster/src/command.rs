@@ -1,4 +1,4 @@
-//! The operator's commands: each talks to the API of a server, except `admin`, which works on the data itself.
+//! Operator commands. Each calls a server's API, except `admin`, which works directly on the stored data.
 
 mod admin;
 #[cfg(target_os = "linux")]

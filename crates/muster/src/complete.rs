@@ -1,6 +1,5 @@
-//! What a shell offers while a command is typed. Commands and flags come from `cli`; names of things come from the server
-//! that the command would talk to, which is asked for a moment only. Whatever goes wrong then is nobody's concern: there is
-//! nothing to offer.
+//! Shell completion. Commands and flags come from `cli`; resource names come from the server that the command would
+//! use, with a short timeout. Errors are ignored and yield no candidates.
 
 use std::ffi::OsStr;
 use std::io;
@@ -17,14 +16,14 @@ use clap_complete::{ArgValueCompleter, CompletionCandidate, Shell};
 use crate::cli::{Cli, Connection, Global};
 use crate::context::{self, Contexts};
 
-/// Set by the shell that asks, to its name.
-const VARIABLE: &str = "MUSTER_COMPLETE";
-/// Whoever types does not wait longer for a server.
-const PATIENCE: Duration = Duration::from_millis(1_500);
-/// More names than this help nobody to choose.
-const MOST: u32 = 200;
+/// Set by the calling shell to its own name.
+const COMPLETE_ENV: &str = "MUSTER_COMPLETE";
+/// Timeout for fetching candidates from the server.
+const FETCH_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Maximum number of candidates to fetch.
+const MAX_CANDIDATES: u32 = 200;
 
-/// A kind of thing that a command names.
+/// The kind of resource that an argument names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Noun {
     Agent,
@@ -53,10 +52,10 @@ pub(crate) enum Noun {
     View,
 }
 
-/// A name, and what else there is to say about it.
-type Name = (String, String);
+/// A candidate and its help text.
+type Candidate = (String, String);
 
-/// Offers the names of things of this kind.
+/// Completes the names of resources of this kind.
 pub(crate) fn names(noun: Noun) -> ArgValueCompleter {
     ArgValueCompleter::new(move |typed: &OsStr| {
         let typed = typed.to_string_lossy();
@@ -64,53 +63,52 @@ pub(crate) fn names(noun: Noun) -> ArgValueCompleter {
         found.retain(|(name, _)| name.starts_with(&*typed));
         found.sort();
         found.dedup_by(|a, b| a.0 == b.0);
-        let candidate = |(name, about): Name| {
-            CompletionCandidate::new(name).help((!about.is_empty()).then(|| about.into()))
+        let candidate = |(name, help): Candidate| {
+            CompletionCandidate::new(name).help((!help.is_empty()).then(|| help.into()))
         };
         found.into_iter().map(candidate).collect()
     })
 }
 
-/// Answers a shell that asks, and ends the program then.
-pub(crate) fn answer() {
-    CompleteEnv::with_factory(Cli::exact).var(VARIABLE).complete();
+/// Handles a completion request from a shell and exits. Returns if there is no request.
+pub(crate) fn handle_request() {
+    CompleteEnv::with_factory(Cli::full_command).var(COMPLETE_ENV).complete();
 }
 
-/// The script that has a shell ask this program.
+/// The script that registers completion with a shell.
 pub(crate) fn script(shell: Shell) -> io::Result<Vec<u8>> {
     let shells = Shells::builtins();
     let name = shell.to_string();
     let shell =
         shells.completer(&name).ok_or_else(|| io::Error::other(format!("unsupported shell {name}")))?;
     let mut script = Vec::new();
-    shell.write_registration(VARIABLE, "muster", "muster", &program(), &mut script)?;
+    shell.write_registration(COMPLETE_ENV, "muster", "muster", &program(), &mut script)?;
     Ok(script)
 }
 
-/// This program, as whoever called it did: what is found on the path stays so, also after it was updated.
+/// The binary as it was invoked. A name found on `PATH` stays unresolved, so that completion survives upgrades.
 fn program() -> String {
-    let called = std::env::args_os().next().unwrap_or_else(|| "muster".into());
-    let path = std::path::PathBuf::from(called);
+    let invoked = std::env::args_os().next().unwrap_or_else(|| "muster".into());
+    let path = std::path::PathBuf::from(invoked);
     let is_path = path.components().count() > 1;
     let path = if is_path { std::path::absolute(&path).unwrap_or(path) } else { path };
     path.to_string_lossy().into_owned()
 }
 
-fn find(noun: Noun, typed: &str) -> Option<Vec<Name>> {
-    let (connection, global) = typed_before();
+fn find(noun: Noun, typed: &str) -> Option<Vec<Candidate>> {
+    let (connection, global) = connection_flags();
     if noun == Noun::Context {
         let contexts = Contexts::load().ok()?.contexts;
         return Some(contexts.into_iter().map(|(name, context)| (name, context.url)).collect());
     }
     let client = context::client(&connection, &global).ok()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let asked = async { tokio::time::timeout(PATIENCE, ask(&client, noun, typed)).await };
-    runtime.block_on(asked).ok()?.ok()
+    let request = async { tokio::time::timeout(FETCH_TIMEOUT, fetch_candidates(&client, noun, typed)).await };
+    runtime.block_on(request).ok()?.ok()
 }
 
-/// The flags of the command line that say which server is meant. What is typed is no whole command yet, so it is not parsed
-/// as one.
-fn typed_before() -> (Connection, Global) {
+/// Extracts the connection flags from the command line, which is incomplete and so cannot be parsed with clap.
+fn connection_flags() -> (Connection, Global) {
     let words: Vec<String> = std::env::args().skip_while(|word| word != "--").collect();
     let value = |flag: &str, variable: &str| {
         let given = words.iter().enumerate().find_map(|(at, word)| match word.strip_prefix(flag)? {
@@ -127,23 +125,23 @@ fn typed_before() -> (Connection, Global) {
     (connection, Global { debug: false, context: value("--context", "MUSTER_CONTEXT") })
 }
 
-async fn ask(client: &Client, noun: Noun, typed: &str) -> Result<Vec<Name>, ClientError> {
-    fn named<T>(items: Vec<T>, name: impl Fn(T) -> Name) -> Vec<Name> {
+async fn fetch_candidates(client: &Client, noun: Noun, typed: &str) -> Result<Vec<Candidate>, ClientError> {
+    fn named<T>(items: Vec<T>, name: impl Fn(T) -> Candidate) -> Vec<Candidate> {
         items.into_iter().map(name).collect()
     }
     Ok(match noun {
         Noun::Agent => agents(client, typed).await?,
         Noun::ApiToken => named(client.api_tokens().await?.items, |it| (it.id, it.label)),
         Noun::Assignment => {
-            let query = AssignmentQuery { limit: Some(MOST), ..AssignmentQuery::default() };
+            let query = AssignmentQuery { limit: Some(MAX_CANDIDATES), ..AssignmentQuery::default() };
             let page = client.assignments(&query).await?.items;
-            // An identifier is for those whose configuration is not enough.
-            let is_only = |config: &str| page.iter().filter(|it| it.config == config).count() == 1;
+            // Offer the ID only if the configuration name is ambiguous.
+            let is_unique = |config: &str| page.iter().filter(|it| it.config == config).count() == 1;
             let name = |it: &api::assignments::Assignment| {
-                let reach = if it.selector.is_empty() { "all agents" } else { &it.selector };
-                match is_only(&it.config) {
-                    true => (it.config.clone(), reach.to_owned()),
-                    false => (it.id.clone(), format!("{}, {reach}", it.config)),
+                let selector = if it.selector.is_empty() { "all agents" } else { &it.selector };
+                match is_unique(&it.config) {
+                    true => (it.config.clone(), selector.to_owned()),
+                    false => (it.id.clone(), format!("{}, {selector}", it.config)),
                 }
             };
             page.iter().map(name).collect()
@@ -151,14 +149,14 @@ async fn ask(client: &Client, noun: Noun, typed: &str) -> Result<Vec<Name>, Clie
         Noun::Connection => named(client.connections().await?.items, |it| (it.name, it.kind)),
         Noun::Package => named(client.packages().await?.items, |it| (it.name, it.r#type)),
         Noun::Config => {
-            let query = ConfigQuery { limit: Some(MOST), ..ConfigQuery::default() };
+            let query = ConfigQuery { limit: Some(MAX_CANDIDATES), ..ConfigQuery::default() };
             named(client.configs(&query).await?.items, |it| (it.name, it.description))
         }
         Noun::ConfigSecret => {
             named(client.config_secrets().await?.items, |it| (it.name, format!("version {}", it.version)))
         }
         Noun::Context => Vec::new(),
-        Noun::Deployment => named(client.deployments(None, Some(MOST)).await?.items, |it| {
+        Noun::Deployment => named(client.deployments(None, Some(MAX_CANDIDATES)).await?.items, |it| {
             (it.id.to_string(), format!("{}, {}", it.project, it.state))
         }),
         Noun::EnrolmentToken => named(client.tokens().await?.items, |it| (it.id, it.label)),
@@ -170,13 +168,14 @@ async fn ask(client: &Client, noun: Noun, typed: &str) -> Result<Vec<Name>, Clie
             Some((project, _)) => named(client.secrets(project).await?.items, |it| {
                 (format!("{project}/{}", it.name), format!("version {}", it.version))
             }),
-            None => named(projects(client).await?, |(name, about)| (format!("{name}/"), about)),
+            None => named(projects(client).await?, |(name, help)| (format!("{name}/"), help)),
         },
         Noun::Service => services(client).await?,
-        Noun::ServiceCount => named(services(client).await?, |(name, about)| (format!("{name}="), about)),
+        Noun::ServiceCount => named(services(client).await?, |(name, help)| (format!("{name}="), help)),
         Noun::ProjectOrService => {
             let mut found = services(client).await?;
-            let project = |(name, _): &Name| name.split('/').next().map(|it| (it.to_owned(), String::new()));
+            let project =
+                |(name, _): &Candidate| name.split('/').next().map(|it| (it.to_owned(), String::new()));
             found.extend(found.iter().filter_map(project).collect::<Vec<_>>());
             found
         }
@@ -187,17 +186,17 @@ async fn ask(client: &Client, noun: Noun, typed: &str) -> Result<Vec<Name>, Clie
     })
 }
 
-/// Agents by their name, if it is only theirs, and by their instance_uid. Of very many those are found that hold what is
-/// typed.
-async fn agents(client: &Client, typed: &str) -> Result<Vec<Name>, ClientError> {
+/// Offers agents by name if it is unique, otherwise by `instance_uid`. Filters on the server by the typed text, for
+/// large fleets.
+async fn agents(client: &Client, typed: &str) -> Result<Vec<Candidate>, ClientError> {
     let text = (!typed.is_empty()).then(|| typed.to_owned());
-    let query = AgentQuery { q: text, limit: Some(MOST), ..AgentQuery::default() };
+    let query = AgentQuery { q: text, limit: Some(MAX_CANDIDATES), ..AgentQuery::default() };
     let found = client.agents(&query).await?.items;
     let mut names = Vec::new();
     for agent in &found {
         let name = agent.name.clone().unwrap_or_default();
-        let is_only = found.iter().filter(|it| it.name == agent.name).count() == 1;
-        if is_only && !name.is_empty() {
+        let is_unique = found.iter().filter(|it| it.name == agent.name).count() == 1;
+        if is_unique && !name.is_empty() {
             names.push((name.clone(), format!("{}, {}", agent.instance_uid, agent.state)));
         } else {
             names.push((agent.instance_uid.clone(), format!("{name} {}", agent.state).trim().to_owned()));
@@ -209,12 +208,12 @@ async fn agents(client: &Client, typed: &str) -> Result<Vec<Name>, ClientError> 
     Ok(names)
 }
 
-async fn projects(client: &Client) -> Result<Vec<Name>, ClientError> {
+async fn projects(client: &Client) -> Result<Vec<Candidate>, ClientError> {
     let found = client.projects().await?.items;
     Ok(found.into_iter().map(|it| (it.name, String::new())).collect())
 }
 
-async fn services(client: &Client) -> Result<Vec<Name>, ClientError> {
+async fn services(client: &Client) -> Result<Vec<Candidate>, ClientError> {
     let found = client.services(None).await?.items;
     Ok(found.into_iter().map(|it| (format!("{}/{}", it.project, it.name), it.state)).collect())
 }

@@ -1,5 +1,4 @@
-//! The servers that this user is logged in to: `~/.config/muster/contexts.json`, mode 0600. MUSTER_URL and
-//! MUSTER_TOKEN go before it.
+//! Saved logins, in `~/.config/muster/contexts.json` with mode 0600. `MUSTER_URL` and `MUSTER_TOKEN` take precedence.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,27 +13,26 @@ use serde::{Deserialize, Serialize};
 use crate::cli::{Connection, Global};
 use crate::failure::{Failure, Kind};
 
-/// A server and how to talk to it.
+/// A server URL with its credential and trust settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Context {
     pub(crate) url: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
-    /// SHA-256 of the public key to trust; absent: the system's roots.
+    /// SHA-256 of the public key to trust; `None` means the system roots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) spki_sha256: Option<String>,
 }
 
-/// Whether commands turn to a context that is put in.
+/// Whether a newly saved context becomes the current one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Turn {
-    /// It is the current one from now on.
-    ToIt,
-    /// The current one stays, if there is one.
-    No,
+pub(crate) enum MakeCurrent {
+    Always,
+    /// Only if there is no current context.
+    IfUnset,
 }
 
-/// All of them.
+/// The contents of the contexts file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Contexts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,11 +55,11 @@ impl Contexts {
             })
     }
 
-    /// Reads the file; none is as good as an empty one.
+    /// Reads the file. A missing file counts as empty.
     pub(crate) fn load() -> Result<Self, Failure> {
         let path = Self::path()?;
-        let broken = |why: String| {
-            Failure::new(Kind::Failed, format!("cannot read {}: {why}", path.display()))
+        let broken = |reason: String| {
+            Failure::new(Kind::Failed, format!("cannot read {}: {reason}", path.display()))
                 .hint("Move the file aside and run muster login again.")
         };
         match fs::read_to_string(&path) {
@@ -71,31 +69,31 @@ impl Contexts {
         }
     }
 
-    /// Writes the file as a whole.
+    /// Replaces the file atomically.
     pub(crate) fn save(&self) -> Result<(), Failure> {
         let path = Self::path()?;
         write(&path, self)
             .map_err(|error| Failure::new(Kind::Failed, format!("cannot write {}: {error}", path.display())))
     }
 
-    /// Puts a context in; says whether it is the current one then. Without a current one it becomes that.
-    pub(crate) fn put(&mut self, name: &str, context: Context, turn: Turn) -> bool {
+    /// Inserts a context and returns whether it is the current one. It always becomes current if there is none.
+    pub(crate) fn put(&mut self, name: &str, context: Context, make_current: MakeCurrent) -> bool {
         self.contexts.insert(name.to_owned(), context);
-        let is_gone = self.current.as_ref().is_none_or(|current| !self.contexts.contains_key(current));
-        if turn == Turn::ToIt || is_gone {
+        let has_no_current = self.current.as_ref().is_none_or(|current| !self.contexts.contains_key(current));
+        if make_current == MakeCurrent::Always || has_no_current {
             self.current = Some(name.to_owned());
         }
         self.current.as_deref() == Some(name)
     }
 
-    /// The context that the flags mean, with its name.
+    /// The context called `name`, or else the current one, with its name.
     pub(crate) fn find(&self, name: Option<&str>) -> Result<Option<(&str, &Context)>, Failure> {
         let Some(name) = name.or(self.current.as_deref()) else { return Ok(None) };
         let context = self.named(name)?;
         Ok(self.contexts.get_key_value(name).map(|(name, _)| (name.as_str(), context)))
     }
 
-    /// The context of this name.
+    /// Looks up a context by name.
     pub(crate) fn named(&self, name: &str) -> Result<&Context, Failure> {
         self.contexts.get(name).ok_or_else(|| {
             Failure::new(Kind::NotFound, format!("context {name:?} not found"))
@@ -123,7 +121,7 @@ fn write(path: &Path, contexts: &Contexts) -> io::Result<()> {
     fs::rename(&temporary, path)
 }
 
-/// A client for the server that the flags, the environment or the contexts mean.
+/// Builds a client from the flags, the environment and the saved contexts.
 pub(crate) fn client(connection: &Connection, global: &Global) -> Result<Client, Failure> {
     let contexts = Contexts::load()?;
     let stored = stored(&contexts, connection, global)?;
@@ -136,40 +134,44 @@ pub(crate) fn client(connection: &Connection, global: &Global) -> Result<Client,
         .fingerprint
         .clone()
         .or_else(|| stored.and_then(|(_, context)| context.spki_sha256.clone()));
-    let kept = stored.and_then(|(_, context)| context.token.clone());
-    let own = connection.token.as_deref().map(one_word).transpose()?;
-    let credential = match (own, &kept, stored) {
-        (Some(token), _, _) => Some(given(token, stored)),
+    let stored_token = stored.and_then(|(_, context)| context.token.clone());
+    let explicit_token = connection.token.as_deref().map(clean_token).transpose()?;
+    let credential = match (explicit_token, &stored_token, stored) {
+        (Some(token), _, _) => Some(explicit_credential(token, stored)),
         (None, Some(_), Some((name, context))) => Some(Credential {
             name: format!("the login of context {name:?}"),
             advice: format!("Log in again: muster login {} --context {name}", context.url),
         }),
         _ => None,
     };
-    let token = own.map(str::to_owned).or(kept);
+    let token = explicit_token.map(str::to_owned).or(stored_token);
     let client = Client::new(&url, &trust(fingerprint.as_deref())?, token)?.with_credential(credential);
-    Ok(client.with_trace(global.debug.then_some(show)))
+    Ok(client.with_trace(global.debug.then_some(print_trace)))
 }
 
-/// The context that is meant, with its name. A URL means that server: what was stored for another stays unused.
+/// The selected context and its name. With an explicit URL, a context saved for another server is never used.
 pub(crate) fn stored<'c>(
     contexts: &'c Contexts,
     connection: &Connection,
     global: &Global,
 ) -> Result<Option<(&'c str, &'c Context)>, Failure> {
-    let of_url = |url: &String, context: &Context| context.url == url.trim_end_matches('/');
+    let matches_url = |url: &String, context: &Context| context.url == url.trim_end_matches('/');
     match (&connection.url, global.context.as_deref()) {
         (None, name) => contexts.find(name),
-        (Some(url), Some(name)) => Ok(contexts.find(Some(name))?.filter(|(_, context)| of_url(url, context))),
+        (Some(url), Some(name)) => {
+            Ok(contexts.find(Some(name))?.filter(|(_, context)| matches_url(url, context)))
+        }
         (Some(url), None) => {
             let mut all = contexts.contexts.iter();
-            Ok(all.find(|(_, context)| of_url(url, context)).map(|(name, context)| (name.as_str(), context)))
+            Ok(all
+                .find(|(_, context)| matches_url(url, context))
+                .map(|(name, context)| (name.as_str(), context)))
         }
     }
 }
 
-/// A token as somebody caught it, which may have brought a line's end along; all that was printed beside it is no token.
-fn one_word(token: &str) -> Result<&str, Failure> {
+/// Trims a captured token. Rejects inner whitespace, which means that other output was captured with it.
+fn clean_token(token: &str) -> Result<&str, Failure> {
     let token = token.trim();
     match token.contains(|c: char| c.is_whitespace() || c.is_control()) {
         true => {
@@ -180,16 +182,16 @@ fn one_word(token: &str) -> Result<&str, Failure> {
     }
 }
 
-/// A token that was not kept by `muster login`, and what it is called.
-fn given(token: &str, stored: Option<(&str, &Context)>) -> Credential {
+/// Describes a token from `--token` or `MUSTER_TOKEN`, for error messages.
+fn explicit_credential(token: &str, stored: Option<(&str, &Context)>) -> Credential {
     let is_in_environment = std::env::var("MUSTER_TOKEN").is_ok_and(|value| value.trim() == token);
-    let (name, without) = match is_in_environment {
+    let (name, remedy) = match is_in_environment {
         true => ("MUSTER_TOKEN", "unset it"),
         false => ("--token", "omit it"),
     };
     let otherwise = stored.map_or_else(
-        || format!("{without} and run: muster login <url>"),
-        |(context, _)| format!("{without} to use the login of context {context:?}"),
+        || format!("{remedy} and run: muster login <url>"),
+        |(context, _)| format!("{remedy} to use the login of context {context:?}"),
     );
     Credential {
         name: format!("the token in {name}"),
@@ -197,7 +199,7 @@ fn given(token: &str, stored: Option<(&str, &Context)>) -> Credential {
     }
 }
 
-/// Whom to believe.
+/// Pins `fingerprint`, or trusts the system roots without one.
 pub(crate) fn trust(fingerprint: Option<&str>) -> Result<Trust, Failure> {
     let Some(text) = fingerprint else { return Ok(Trust::System) };
     let digits: String = text.chars().filter(|c| !matches!(c, ':' | ' ')).collect();
@@ -208,8 +210,8 @@ pub(crate) fn trust(fingerprint: Option<&str>) -> Result<Trust, Failure> {
     Ok(Trust::Pinned(pin))
 }
 
-/// What `--debug` asks for.
-pub(crate) fn show(line: &str) {
+/// Prints a `--debug` trace line.
+pub(crate) fn print_trace(line: &str) {
     crate::output::note(line);
 }
 
@@ -224,17 +226,17 @@ mod tests {
     #[test]
     fn a_context_becomes_the_current_one_when_asked_or_when_there_is_none() {
         let mut contexts = Contexts::default();
-        assert!(contexts.put("dev", context("http://a"), Turn::No));
-        assert!(!contexts.put("other", context("http://b"), Turn::No));
-        assert!(contexts.put("prod", context("http://c"), Turn::ToIt));
+        assert!(contexts.put("dev", context("http://a"), MakeCurrent::IfUnset));
+        assert!(!contexts.put("other", context("http://b"), MakeCurrent::IfUnset));
+        assert!(contexts.put("prod", context("http://c"), MakeCurrent::Always));
         contexts.contexts.remove("prod");
-        assert!(contexts.put("dev", context("http://a"), Turn::No), "the current one is gone");
+        assert!(contexts.put("dev", context("http://a"), MakeCurrent::IfUnset), "the current one is gone");
     }
 
     #[test]
-    fn a_url_never_gets_what_was_kept_for_another_server() {
+    fn explicit_url_never_uses_another_servers_context() {
         let mut contexts = Contexts::default();
-        contexts.put("prod", context("http://a"), Turn::ToIt);
+        contexts.put("prod", context("http://a"), MakeCurrent::Always);
         let at = |url: &str| Connection { url: Some(url.to_owned()), token: None, fingerprint: None };
         let named = |name: Option<&str>| Global { debug: false, context: name.map(str::to_owned) };
         let found =

@@ -1,5 +1,5 @@
-//! `muster dev`: a server on loopback without TLS, one demo agent in the same process, this machine as a host when it has a
-//! container engine, and a login for the command line, so that a newcomer sees something live with one command.
+//! `muster dev`: a one-command trial setup. Runs a loopback server without TLS and an in-process demo agent, adds this
+//! machine as a host if it has a container engine, and logs in the CLI.
 
 mod agent;
 mod breath;
@@ -17,16 +17,16 @@ use control_plane::{Config, RawConfig};
 use tokio::sync::watch;
 
 use crate::cli::DevArgs;
-use crate::context::{Context, Contexts, Turn};
+use crate::context::{Context, Contexts, MakeCurrent};
 use crate::failure::{Failure, Kind};
-use crate::server::{Started, runtime, stop_signal, with_common, wrong};
+use crate::server::{Started, config_failure, runtime, stop_signal, with_common};
 use crate::{logging, output};
 
-/// The context that `muster dev` writes, and the one that it writes when the first name belongs to another server.
-const CONTEXTS: [&str; 2] = ["dev", "muster-dev"];
+/// The context name that `muster dev` writes, and the fallback if that name belongs to another server.
+const CONTEXT_NAMES: [&str; 2] = ["dev", "muster-dev"];
 
-/// How long the demo host may take to say goodbye.
-const GOODBYE: Duration = Duration::from_secs(8);
+/// Timeout for the demo host's graceful shutdown.
+const HOST_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Runs the server with its demo agent.
 pub(crate) fn run(args: DevArgs, debug: bool) -> Result<(), Failure> {
@@ -45,31 +45,31 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
         true => Err("disabled by --no-demo-host".to_owned()),
         false => host::options(&args.data_dir),
     };
-    let greeting = greeting(&started, &args.data_dir, &host);
+    let banner_text = banner(&started, &args.data_dir, &host);
     let server = started.listeners.console.local_addr().map_err(|error| Failure::of(&error))?;
     let (ready, is_ready) = tokio::sync::oneshot::channel();
     let (stopping, stopped) = tokio::sync::watch::channel(false);
     let demo = {
-        let (data_dir, wanted) = (args.data_dir.clone(), !args.no_demo_agent);
+        let (data_dir, with_agent) = (args.data_dir.clone(), !args.no_demo_agent);
         tokio::spawn(async move {
             if is_ready.await.is_err() {
                 return;
             }
-            let context = remember(&console, login).await;
-            let next = context.as_ref().map_or("Next: open the console.", |known| known.next.as_str());
-            let end = if host.is_ok() {
+            let context = log_in_cli(&console, login).await;
+            let next = context.as_ref().map_or("Next: open the console.", |cli| cli.next.as_str());
+            let stop_hint = if host.is_ok() {
                 "Ctrl-C stops the server; deployed containers keep running."
             } else {
                 "Ctrl-C stops the server."
             };
-            let _ = output::line(&format!("{greeting}\n{next}\n{end}"));
+            let _ = output::line(&format!("{banner_text}\n{next}\n{stop_hint}"));
             if let Err(error) = &context {
                 tracing::warn!("cannot log in the CLI: {error}");
             }
-            let client = context.ok().and_then(|known| known.client);
-            let host = show_host(host.ok(), server, client, stopped);
+            let client = context.ok().and_then(|cli| cli.client);
+            let host = run_demo_host(host.ok(), server, client, stopped);
             let agent = async {
-                match (wanted, token) {
+                match (with_agent, token) {
                     (true, Some(token)) => agent::run(&opamp, &token, &data_dir.join("demo-agent")).await,
                     (true, None) => {
                         tracing::warn!(
@@ -84,9 +84,9 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
     };
     let stop = async move {
         stop.await;
-        // The host says goodbye before its server goes.
+        // Let the host disconnect before the server stops.
         let _ = stopping.send(true);
-        let _ = tokio::time::timeout(GOODBYE, stopping.closed()).await;
+        let _ = tokio::time::timeout(HOST_SHUTDOWN_TIMEOUT, stopping.closed()).await;
     };
     let served = started
         .serve(&args.common, stop, move || {
@@ -97,15 +97,15 @@ async fn dev(args: DevArgs) -> Result<(), Failure> {
     served
 }
 
-/// Runs the demo host, where there can be one, until it is told to stop.
-async fn show_host(
+/// Runs the demo host, if there is one, until `stopped` is set.
+async fn run_demo_host(
     options: Option<host::Options>,
     server: SocketAddr,
     client: Option<api::Client>,
     mut stopped: watch::Receiver<bool>,
 ) {
     let Some(options) = options else { return };
-    // The server is there until nobody has this any more.
+    // The server keeps running until every receiver has been dropped.
     let _serving = stopped.clone();
     let stop = async move {
         let _ = stopped.wait_for(|stopped| *stopped).await;
@@ -116,14 +116,14 @@ async fn show_host(
 }
 
 fn config(args: &DevArgs) -> Result<Config, Failure> {
-    let opamp_listen = free_or_other("--opamp-listen", &args.opamp_listen)?;
-    let listen = free_or_other("--listen", &args.listen)?;
+    let opamp_listen = available_address("--opamp-listen", &args.opamp_listen)?;
+    let listen = available_address("--listen", &args.listen)?;
     let raw = RawConfig::new(args.data_dir.clone(), opamp_listen, listen, env!("CARGO_PKG_VERSION"));
-    with_common(RawConfig { insecure_http: true, ..raw }, &args.common).check().map_err(wrong)
+    with_common(RawConfig { insecure_http: true, ..raw }, &args.common).check().map_err(config_failure)
 }
 
-/// The address if its port is free, else one that the kernel chooses, and a word about it.
-fn free_or_other(flag: &str, text: &str) -> Result<String, Failure> {
+/// Returns the address if its port is free. Otherwise prints a notice and returns one with an ephemeral port.
+fn available_address(flag: &str, text: &str) -> Result<String, Failure> {
     let Ok(address) = text.parse::<SocketAddr>() else { return Ok(text.to_owned()) };
     match TcpListener::bind(address) {
         Ok(_) => Ok(text.to_owned()),
@@ -131,7 +131,7 @@ fn free_or_other(flag: &str, text: &str) -> Result<String, Failure> {
             output::line(&format!("{flag}: port {} is in use; using another port", address.port()))?;
             Ok(SocketAddr::new(address.ip(), 0).to_string())
         }
-        // Whatever else is wrong is told when the server listens.
+        // Other errors are reported when the server binds.
         Err(_) => Ok(text.to_owned()),
     }
 }
@@ -159,12 +159,13 @@ fn write_secret(path: &Path, text: &str) -> std::io::Result<()> {
     file.write_all(text.as_bytes())
 }
 
-/// Logs the command line in, on a first start, under a context of its own; says how to use it. The context that a
-/// person works with stays the current one.
-async fn remember(console: &str, password: Option<String>) -> Result<Known, String> {
+/// Logs in the CLI on first start, under a dedicated context, and returns usage instructions. The user's current
+/// context stays current.
+async fn log_in_cli(console: &str, password: Option<String>) -> Result<CliLogin, String> {
     let mut contexts = Contexts::load().map_err(|failure| failure.to_string())?;
-    let is_free = |name: &&str| contexts.contexts.get(*name).is_none_or(|known| is_here(&known.url));
-    let name = CONTEXTS.into_iter().find(is_free).unwrap_or(CONTEXTS[1]);
+    let is_free =
+        |name: &&str| contexts.contexts.get(*name).is_none_or(|existing| is_loopback(&existing.url));
+    let name = CONTEXT_NAMES.into_iter().find(is_free).unwrap_or(CONTEXT_NAMES[1]);
     let token = match password {
         Some(password) => {
             let client =
@@ -178,14 +179,14 @@ async fn remember(console: &str, password: Option<String>) -> Result<Known, Stri
         Some(token) => api::Client::new(console, &api::Trust::System, Some(token.clone())).ok(),
         None => None,
     };
-    // It may be another data directory's, or have ended.
-    if let Some(known) = &client
-        && known.hosts().await.is_err()
+    // The stored token may have expired or belong to another data directory.
+    if let Some(candidate) = &client
+        && candidate.hosts().await.is_err()
     {
         client = None;
     }
     let context = Context { url: console.to_owned(), token, spki_sha256: None };
-    let is_current = contexts.put(name, context, Turn::No);
+    let is_current = contexts.put(name, context, MakeCurrent::IfUnset);
     contexts.save().map_err(|failure| failure.to_string())?;
     let program = program();
     let next = match (is_current, &contexts.current) {
@@ -198,23 +199,23 @@ async fn remember(console: &str, password: Option<String>) -> Result<Known, Stri
         ),
         _ => format!("Next: open the console, or run  {program} agents list   (already logged in)."),
     };
-    Ok(Known { next, client })
+    Ok(CliLogin { next, client })
 }
 
-/// What the command line knows of this server.
-struct Known {
-    /// What to do next, for people.
+/// The CLI's login to the development server.
+struct CliLogin {
+    /// Next steps to print.
     next: String,
-    /// The API as the command line uses it; absent when it is not logged in.
+    /// `None` if the CLI is not logged in.
     client: Option<api::Client>,
 }
 
-/// Whether a URL is one of this machine's, as that of every `muster dev` is.
-fn is_here(url: &str) -> bool {
+/// Whether a URL is a loopback HTTP URL, as every `muster dev` URL is.
+fn is_loopback(url: &str) -> bool {
     ["http://127.", "http://localhost:", "http://[::1]"].iter().any(|start| url.starts_with(start))
 }
 
-fn greeting(started: &Started, data_dir: &Path, host: &Result<host::Options, String>) -> String {
+fn banner(started: &Started, data_dir: &Path, host: &Result<host::Options, String>) -> String {
     let first = started.app.first_start();
     let mut lines = vec![
         format!("Muster {} in development mode, on this machine only", env!("CARGO_PKG_VERSION")),
@@ -226,7 +227,7 @@ fn greeting(started: &Started, data_dir: &Path, host: &Result<host::Options, Str
         Ok(options) => match *options {},
         #[cfg(target_os = "linux")]
         Ok(options) => format!("host      this machine, with the engine at {}", options.docker.display()),
-        Err(why) => format!("host      none: {why}"),
+        Err(reason) => format!("host      none: {reason}"),
     });
     match &first.admin_password {
         Some(password) => {
@@ -249,21 +250,21 @@ fn greeting(started: &Started, data_dir: &Path, host: &Result<host::Options, Str
     lines.join("\n")
 }
 
-/// This program as a person who stands here can call it.
+/// The command that runs this binary from the current directory.
 fn program() -> String {
     let Ok(program) = std::env::current_exe() else { return "muster".to_owned() };
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let here = std::env::current_dir().unwrap_or_default();
-    called(&program, &here, std::env::split_paths(&path))
+    let cwd = std::env::current_dir().unwrap_or_default();
+    invocation(&program, &cwd, std::env::split_paths(&path))
 }
 
-/// By its name where a shell finds it by that, else by its path.
-fn called(program: &Path, here: &Path, mut path: impl Iterator<Item = PathBuf>) -> String {
-    // The first of that name is the one that a shell runs.
+/// The binary's name if `PATH` resolves to it, otherwise its path.
+fn invocation(program: &Path, cwd: &Path, mut path: impl Iterator<Item = PathBuf>) -> String {
+    // A shell runs the first match.
     let first = path.find_map(|folder| folder.join("muster").canonicalize().ok());
     match first {
         Some(first) if first == program => "muster".to_owned(),
-        _ => program.strip_prefix(here).unwrap_or(program).display().to_string(),
+        _ => program.strip_prefix(cwd).unwrap_or(program).display().to_string(),
     }
 }
 
@@ -272,17 +273,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_program_is_called_by_its_name_only_where_a_shell_finds_it() {
+    fn binary_name_is_used_only_if_path_resolves_to_it() {
         let folder = tempfile::tempdir().unwrap();
-        let here = folder.path().canonicalize().unwrap();
-        let (built, path) = (here.join("target/quick/muster"), here.join("bin"));
+        let cwd = folder.path().canonicalize().unwrap();
+        let (built, path) = (cwd.join("target/quick/muster"), cwd.join("bin"));
         std::fs::create_dir_all(&path).unwrap();
-        let asked = |program: &Path, here: &Path| called(program, here, [path.clone()].into_iter());
-        assert_eq!(asked(&built, &here), "target/quick/muster");
-        assert_eq!(asked(&built, Path::new("/nowhere")), built.display().to_string());
+        let command_for = |program: &Path, cwd: &Path| invocation(program, cwd, [path.clone()].into_iter());
+        assert_eq!(command_for(&built, &cwd), "target/quick/muster");
+        assert_eq!(command_for(&built, Path::new("/nowhere")), built.display().to_string());
         let installed = path.join("muster");
         std::fs::write(&installed, "").unwrap();
-        assert_eq!(asked(&installed, &here), "muster");
-        assert_eq!(asked(&built, &here), "target/quick/muster", "another one is installed");
+        assert_eq!(command_for(&installed, &cwd), "muster");
+        assert_eq!(command_for(&built, &cwd), "target/quick/muster", "another one is installed");
     }
 }

@@ -1,5 +1,4 @@
-//! How a command fails: an exit code that scripts can tell apart, and one or two lines for people that say what to
-//! do next.
+//! Command failures: an exit code for scripts, and a message with an optional hint for the user.
 
 use std::process::ExitCode;
 
@@ -17,26 +16,26 @@ pub(crate) struct Failure {
     hint: Option<String>,
 }
 
-/// What kind of fault it is. Each kind has one exit code, whichever command meets it: [`Kind::code`].
+/// Failure category. Each has the same exit code in every command; see `Kind::code`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// It did not work: this machine, the network, the server.
+    /// A general failure of this machine, the network or the server.
     Failed,
-    /// The command line, or a value on it, makes no sense.
+    /// Invalid command line or flag value.
     Usage,
-    /// What the files say is not accepted.
+    /// Invalid file content.
     Content,
-    /// It cannot be done in the state in which things are now, or somebody changed them meanwhile.
+    /// Not possible in the current state, or a concurrent change.
     Conflict,
-    /// Somebody was asked and did not say yes.
+    /// The user declined the confirmation prompt.
     Declined,
-    /// What was named does not exist.
+    /// The named resource does not exist.
     NotFound,
-    /// It is not allowed, or nobody is logged in, or the server is not trusted.
+    /// Permission denied, not logged in, or untrusted server.
     Refused,
-    /// Some of it is done: some items failed, or a rollout stopped.
-    Partly,
-    /// The time to wait is over; what was asked for goes on.
+    /// Partial success: some items failed, or a rollout stopped.
+    Partial,
+    /// The wait timed out; the operation continues.
     TimedOut,
 }
 
@@ -48,12 +47,12 @@ impl Kind {
             Self::Usage => 2,
             Self::NotFound => 3,
             Self::Refused => 4,
-            Self::Partly => 5,
+            Self::Partial => 5,
             Self::TimedOut => 6,
         }
     }
 
-    /// What kind of fault the client's error is.
+    /// Classifies a client error.
     fn of(error: &ClientError) -> Self {
         match error {
             ClientError::Problem(problem) => Self::of_problem(problem),
@@ -67,9 +66,9 @@ impl Kind {
         match (problem.status, problem.field.as_deref()) {
             (401 | 403, _) => Self::Refused,
             (404, _) => Self::NotFound,
-            // No thing has such an id: that is not different from one that nobody made.
+            // A malformed ID is reported like an unknown one.
             (400, Some("uid" | "id" | "path")) => Self::NotFound,
-            // The one password that a caller who is logged in can get wrong.
+            // Wrong current password in a password change.
             (422, Some("current")) => Self::Refused,
             (422, _) if !problem.problems.is_empty() => Self::Content,
             (413, _) => Self::Content,
@@ -81,22 +80,21 @@ impl Kind {
 }
 
 impl Failure {
-    /// A failure of this kind.
     pub(crate) fn new(kind: Kind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), hint: None }
     }
 
-    /// The same with a line that says what to do.
+    /// Adds a line that tells the user what to do.
     pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }
 
-    /// The same, with the place in a file that it is about.
-    pub(crate) fn at(self, place: &str) -> Self {
-        Self { message: format!("{place}: {}", self.message), ..self }
+    /// Prefixes the message with a location, such as a file path.
+    pub(crate) fn at(self, location: &str) -> Self {
+        Self { message: format!("{location}: {}", self.message), ..self }
     }
 
-    /// Exit code 1, from an error with its causes.
+    /// A general failure (exit code 1) from an error and its sources.
     pub(crate) fn of(error: &dyn std::error::Error) -> Self {
         let mut message = error.to_string();
         let mut cause = error.source();
@@ -108,7 +106,7 @@ impl Failure {
         Self::new(Kind::Failed, message)
     }
 
-    /// Files of a configuration that are not accepted: the first error, and how many more there are.
+    /// A failure for invalid configuration files: the first error, and the number of others.
     pub(crate) fn of_problems(problems: &[ConfigProblem]) -> Self {
         let errors: Vec<_> = problems.iter().filter(|one| one.severity == "error").collect();
         let first = errors.first().map_or_else(String::new, |one| output::problem(one));
@@ -119,12 +117,12 @@ impl Failure {
         }
     }
 
-    /// A setting that makes no sense.
+    /// A usage error.
     pub(crate) fn usage(error: impl std::fmt::Display) -> Self {
         Self::new(Kind::Usage, error.to_string())
     }
 
-    /// Prints it and gives the exit code.
+    /// Prints the failure and returns its exit code.
     pub(crate) fn report(&self) -> ExitCode {
         crate::output::note(&format!("muster: {}", self.message));
         if let Some(hint) = &self.hint {
@@ -151,7 +149,7 @@ impl From<ClientError> for Failure {
         match &error {
             ClientError::Problem(problem) => match problem.status {
                 401 => failure.hint("Run: muster login <url>, or set MUSTER_TOKEN to an API token."),
-                404 => match list_of(&problem.detail) {
+                404 => match list_command(&problem.detail) {
                     Some(command) => failure.hint(format!("See `muster {command}`.")),
                     None => failure,
                 },
@@ -159,7 +157,7 @@ impl From<ClientError> for Failure {
                 _ => failure,
             },
             ClientError::Credential { advice, .. } => failure.hint(advice),
-            ClientError::Unreachable { url, reason } => failure.hint(unreachable(url, reason)),
+            ClientError::Unreachable { url, reason } => failure.hint(unreachable_hint(url, reason)),
             ClientError::Untrusted { .. } => failure
                 .hint("Run: muster login <url> --fingerprint <the fingerprint that the server printed>"),
             ClientError::Unexpected { .. } => failure.hint(
@@ -171,8 +169,8 @@ impl From<ClientError> for Failure {
     }
 }
 
-/// What the server says that there is none of, and the command that lists what there is.
-const LISTS: [(&str, &str); 13] = [
+/// Resource names in the server's not-found messages, and the commands that list them.
+const LIST_COMMANDS: [(&str, &str); 13] = [
     ("agent ", "agents list"),
     ("assignment ", "assignments list"),
     ("configuration ", "configs list"),
@@ -188,15 +186,15 @@ const LISTS: [(&str, &str); 13] = [
     ("view ", "views list"),
 ];
 
-/// The command that lists what the server says that there is none of.
-fn list_of(detail: &str) -> Option<&'static str> {
-    let what = detail.strip_prefix("there is no ")?;
-    LISTS.iter().find(|(noun, _)| what.starts_with(noun)).map(|(_, command)| *command)
+/// The command that lists the kind of resource named in a not-found message.
+fn list_command(detail: &str) -> Option<&'static str> {
+    let resource = detail.strip_prefix("there is no ")?;
+    LIST_COMMANDS.iter().find(|(noun, _)| resource.starts_with(noun)).map(|(_, command)| *command)
 }
 
-/// What to do about a server that cannot be reached. With the wrong scheme each side hears what is not its protocol, and the
-/// libraries have no other way to say so than these words.
-fn unreachable(url: &str, reason: &str) -> &'static str {
+/// A hint for an unreachable server. A wrong URL scheme shows up as a protocol error, which the libraries expose only
+/// as text.
+fn unreachable_hint(url: &str, reason: &str) -> &'static str {
     if url.starts_with("http://") && reason.contains("invalid HTTP version") {
         return "That port does not serve plain HTTP; if it uses TLS, use https://";
     }
@@ -222,16 +220,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_is_answered_with_the_command_that_lists_what_is() {
-        assert_eq!(list_of("there is no host eu-9"), Some("hosts list"));
-        assert_eq!(list_of("there is no join token 9"), Some("hosts tokens list"));
+    fn not_found_errors_suggest_the_list_command() {
+        assert_eq!(list_command("there is no host eu-9"), Some("hosts list"));
+        assert_eq!(list_command("there is no join token 9"), Some("hosts tokens list"));
         let muster = <crate::cli::Cli as clap::CommandFactory>::command();
-        for (_, command) in LISTS {
+        for (_, command) in LIST_COMMANDS {
             let found = command.split(' ').try_fold(&muster, |inner, word| inner.find_subcommand(word));
             assert!(found.is_some(), "there is no command {command}");
         }
-        assert_eq!(list_of("there is no hostage"), None);
-        assert_eq!(list_of("edge has no revision 9"), None);
+        assert_eq!(list_command("there is no hostage"), None);
+        assert_eq!(list_command("edge has no revision 9"), None);
     }
 
     fn code(error: ClientError) -> u8 {
@@ -239,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_kind_of_fault_has_the_same_exit_code() {
+    fn each_kind_has_its_exit_code() {
         for (kind, code) in [
             (Kind::Failed, 1),
             (Kind::Content, 1),
@@ -248,7 +246,7 @@ mod tests {
             (Kind::Usage, 2),
             (Kind::NotFound, 3),
             (Kind::Refused, 4),
-            (Kind::Partly, 5),
+            (Kind::Partial, 5),
             (Kind::TimedOut, 6),
         ] {
             assert_eq!(kind.code(), code, "{kind:?}");
@@ -256,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn each_answer_of_the_server_has_its_exit_code() {
+    fn each_http_status_has_its_exit_code() {
         for (status, field, expected) in [
             (400, Some("selector"), 2),
             (400, Some("id"), 3),
@@ -281,7 +279,7 @@ mod tests {
         assert_eq!(code(ClientError::Unexpected { url: url.clone(), reason: reason.clone() }), 1);
         assert_eq!(code(ClientError::Untrusted { url, reason: reason.clone() }), 4);
         assert_eq!(code(ClientError::Url(reason)), 2);
-        let ours = ConfigProblem { severity: "error".to_owned(), ..ConfigProblem::default() };
-        assert_eq!(Failure::of_problems(&[ours]).kind.code(), 1);
+        let problem_in_file = ConfigProblem { severity: "error".to_owned(), ..ConfigProblem::default() };
+        assert_eq!(Failure::of_problems(&[problem_in_file]).kind.code(), 1);
     }
 }

@@ -1,4 +1,4 @@
-//! Logs on standard error, in lines for people or in JSON. RUST_LOG chooses in detail.
+//! Logging to standard error, as text or JSON. `RUST_LOG` sets the filter.
 
 use std::io::IsTerminal;
 
@@ -13,17 +13,17 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// Begins to log. A second call does nothing.
+/// Initialises logging. Later calls do nothing.
 pub(crate) fn start(format: LogFormat, debug: bool) {
     let default = if debug {
         "info,gotatun=warn,control_plane=debug,opamp_server=debug,store=debug,muster=debug,host_agent=debug,host_drivers=debug"
     } else {
         "info,gotatun=warn"
     };
-    let given = std::env::var(EnvFilter::DEFAULT_ENV).ok();
-    let given = given.and_then(|directives| EnvFilter::try_new(expand(&directives)).ok());
-    let filter = without_bodies(given.unwrap_or_else(|| EnvFilter::new(expand(default))));
-    // A log that cannot be written, on a full disk say, must not end the thread that wants to say so.
+    let from_env = std::env::var(EnvFilter::DEFAULT_ENV).ok();
+    let from_env = from_env.and_then(|directives| EnvFilter::try_new(expand(&directives)).ok());
+    let filter = without_bodies(from_env.unwrap_or_else(|| EnvFilter::new(expand(default))));
+    // A write error, such as a full disk, must not panic the logging thread.
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
@@ -35,8 +35,8 @@ pub(crate) fn start(format: LogFormat, debug: bool) {
     };
 }
 
-/// The engine's library writes requests and answers whole at `debug`, and the environment of a container holds secrets:
-/// that is never logged, whatever RUST_LOG says.
+/// Caps bollard at `info` regardless of `RUST_LOG`. At `debug` it logs whole requests and responses, and container
+/// environments contain secrets.
 fn without_bodies(filter: EnvFilter) -> EnvFilter {
     ["bollard=info", "bollard::docker=info", "bollard::read=info"]
         .iter()

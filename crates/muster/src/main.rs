@@ -1,5 +1,5 @@
-//! The muster binary: `muster server` and `muster dev`, and the operator's commands, which talk to a server's API.
-//! Reading order: [`cli`] (every command and flag), [`failure`] (exit codes); then one module for each command.
+//! The `muster` binary: `muster server`, `muster dev`, and the operator commands, which call a server's API. Start with
+//! `cli` (all commands and flags) and `failure` (exit codes); each command has its own module.
 
 mod cli;
 mod command;
@@ -17,14 +17,14 @@ use std::process::ExitCode;
 use cli::{Cli, Command};
 use failure::{Failure, Kind};
 
-/// Less memory than the system's allocator for many small sessions, and no slower.
+/// Uses less memory than the system allocator for many small sessions, and is no slower.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // Several parts of the program could bring a provider of their own: the choice is made here.
+    // Several dependencies could supply a crypto provider, so choose one explicitly.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    complete::answer();
+    complete::handle_request();
     let cli = cli::supervisor::parse_alone().unwrap_or_else(Cli::read);
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,5 +1,4 @@
-//! Printing results: tables for people, JSON and YAML for programs, names for shells. Text that comes from agents is
-//! made harmless for a terminal first.
+//! Prints results as tables, JSON, YAML or bare names. Text from agents is sanitised for the terminal first.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -11,7 +10,7 @@ use serde_json::Value;
 use crate::cli::Format;
 use crate::failure::{Failure, Kind};
 
-/// Prints a line. A reader that went away (`| head`) is no error.
+/// Prints a line. A closed pipe (`| head`) is not an error.
 pub(crate) fn line(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.write_all(b"\n")).and_then(|()| out.flush()) {
@@ -22,30 +21,29 @@ pub(crate) fn line(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Something that people should know and that stops nothing.
+/// Prints a warning to standard error.
 pub(crate) fn warning(text: &str) {
     note(&format!("warning: {text}"));
 }
 
-/// A line beside the result: on standard error, so that results stay clean.
-/// Where nobody reads it, it is lost and ends nothing.
+/// Prints a line to standard error, so that standard output holds only results. Write errors are ignored.
 pub(crate) fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
-/// A count with its noun.
-pub(crate) fn counted<N: PartialEq + From<u8> + std::fmt::Display>(
+/// Formats a count with its singular or plural noun.
+pub(crate) fn pluralize<N: PartialEq + From<u8> + std::fmt::Display>(
     count: N,
-    one: &str,
-    more: &str,
+    singular: &str,
+    plural: &str,
 ) -> String {
     match count == N::from(1) {
-        true => format!("1 {one}"),
-        false => format!("{count} {more}"),
+        true => format!("1 {singular}"),
+        false => format!("{count} {plural}"),
     }
 }
 
-/// Prints a value as the format asks; tables and names are made by the caller.
+/// Prints a value in the given format. The caller supplies the table and the names.
 pub(crate) fn value<T: Serialize>(
     format: Format,
     value: &T,
@@ -65,7 +63,7 @@ pub(crate) fn value<T: Serialize>(
     }
 }
 
-/// A table without lines, as wide as the terminal.
+/// Formats a borderless table that fits the terminal.
 pub(crate) fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::NOTHING);
@@ -76,34 +74,33 @@ pub(crate) fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) 
     for row in rows {
         table.add_row(row);
     }
-    // Each cell has a space on both sides; the first one would only shift everything.
+    // Cells are padded on both sides; strip the padding before the first column.
     let lines = table.lines().map(|line| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned());
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// A problem of a file as compilers write it: `file:line:column: severity: message`.
+/// Formats a problem in compiler style: `file:line:column: severity: message`.
 pub(crate) fn problem(problem: &ConfigProblem) -> String {
     let ConfigProblem { file, line, column, severity, message } = problem;
-    let file = if file.is_empty() { "(unnamed)".to_owned() } else { safe(file) };
+    let file = if file.is_empty() { "(unnamed)".to_owned() } else { sanitize(file) };
     let place = match (line, column) {
         (0, _) => file,
         (line, 0) => format!("{file}:{line}"),
         (line, column) => format!("{file}:{line}:{column}"),
     };
-    format!("{place}: {severity}: {}", safe(message))
+    format!("{place}: {severity}: {}", sanitize(message))
 }
 
-/// Text of an agent's as one line that a terminal can be trusted with: no control characters, nothing that turns
-/// text around.
-pub(crate) fn safe(text: &str) -> String {
-    text.chars().map(|c| if is_harmful(c) { '\u{fffd}' } else { c }).collect()
+/// Makes untrusted text safe to print as one terminal line, by replacing control and bidirectional override characters.
+pub(crate) fn sanitize(text: &str) -> String {
+    text.chars().map(|c| if is_unsafe_char(c) { '\u{fffd}' } else { c }).collect()
 }
 
-fn is_harmful(c: char) -> bool {
+fn is_unsafe_char(c: char) -> bool {
     c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}')
 }
 
-/// JSON as YAML. Strings are quoted as JSON quotes them, which every YAML reader takes.
+/// Writes JSON as YAML. Strings use JSON quoting, which is valid YAML.
 fn yaml(value: &Value, depth: usize, text: &mut String) {
     let indent = "  ".repeat(depth);
     match value {
@@ -158,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn s38_text_of_an_agent_cannot_drive_the_terminal() {
-        assert_eq!(safe("a\u{1b}[31mb\nc\u{202e}d'`<"), "a\u{fffd}[31mb\u{fffd}c\u{fffd}d'`<");
+    fn s38_agent_text_cannot_inject_terminal_escapes() {
+        assert_eq!(sanitize("a\u{1b}[31mb\nc\u{202e}d'`<"), "a\u{fffd}[31mb\u{fffd}c\u{fffd}d'`<");
     }
 }

@@ -1,5 +1,5 @@
-//! `--ready-file`: tells a program that started the server where it listens and what a first start made. Written
-//! under another name first, so that whoever finds it finds all of it.
+//! `--ready-file`: reports the listen addresses and initial credentials to the process that started the server. Written
+//! to a temporary file and renamed, so that readers never see partial content.
 
 use std::fs;
 use std::io::{self, Write};
@@ -9,7 +9,6 @@ use std::path::Path;
 use control_plane::{Addresses, FirstStart};
 use serde::Serialize;
 
-/// The content.
 #[derive(Serialize)]
 struct Ready<'a> {
     opamp: &'a str,
@@ -20,7 +19,7 @@ struct Ready<'a> {
     pid: u32,
 }
 
-/// Writes it, with mode 0600: it holds secrets on a first start.
+/// Writes the file with mode 0600, because it contains secrets on first start.
 pub(crate) fn write(
     path: &Path,
     addresses: &Addresses,
@@ -39,7 +38,7 @@ pub(crate) fn write(
     let mut name = path.as_os_str().to_owned();
     name.push(format!(".{}", std::process::id()));
     let temporary = Path::new(&name);
-    // What a crash left behind may have another mode.
+    // A file left by a crash may have a different mode.
     let _ = fs::remove_file(temporary);
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(temporary)?;
     file.write_all(&serde_json::to_vec(&ready)?)?;

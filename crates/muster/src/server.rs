@@ -1,4 +1,4 @@
-//! `muster server`: reads the flags, builds the server, prints where it is, serves until a signal.
+//! `muster server`: validates the flags, builds the server, prints its addresses and serves until a signal.
 
 use std::num::NonZero;
 use std::path::Path;
@@ -21,10 +21,10 @@ const REJOIN_RETRY: Duration = Duration::from_secs(2);
 pub(crate) fn run(args: ServerArgs, debug: bool) -> Result<(), Failure> {
     let (common, data_dir) = (args.common.clone(), args.data_dir.clone());
     logging::start(common.log_format, debug);
-    let config = raw(args).check().map_err(wrong)?;
+    let config = raw(args).check().map_err(config_failure)?;
     runtime()?.block_on(async {
         let server = Started::new(config, &common).await?;
-        server.greet(&data_dir)?;
+        server.print_banner(&data_dir)?;
         server.serve(&common, stop_signal()?, || {}).await
     })
 }
@@ -84,8 +84,8 @@ pub(crate) fn with_common(raw: RawConfig, common: &CommonArgs) -> RawConfig {
     }
 }
 
-/// A setting that makes no sense names its flag.
-pub(crate) fn wrong(error: ConfigError) -> Failure {
+/// Converts a configuration error, which names its flag, to a usage error.
+pub(crate) fn config_failure(error: ConfigError) -> Failure {
     Failure::usage(error)
 }
 
@@ -110,7 +110,7 @@ impl Started {
     /// Builds the server and opens its sockets.
     pub(crate) async fn new(config: Config, common: &CommonArgs) -> Result<Self, Failure> {
         let threads = common.agent_threads.map_or_else(cores, usize::from);
-        // Sockets first: a port that is taken is found out before anything is made.
+        // Bind first, so that a port conflict is detected before anything is created.
         let listeners = Listeners::open(&config, threads).map_err(|error| Failure::of(&error))?;
         let app = App::build(config).await.map_err(|error| match error {
             error @ (BuildError::Files(_) | BuildError::Shared { .. }) => Failure::usage(error),
@@ -120,8 +120,8 @@ impl Started {
         Ok(Self { app, listeners, addresses })
     }
 
-    /// Says where the server is, and on a first start how to begin.
-    fn greet(&self, data_dir: &Path) -> Result<(), Failure> {
+    /// Prints the server's addresses and, on first start, how to begin.
+    fn print_banner(&self, data_dir: &Path) -> Result<(), Failure> {
         let public = self.app.public_addresses(&self.listeners).map_err(|error| Failure::of(&error))?;
         let mut lines =
             vec![format!("Muster {}", env!("CARGO_PKG_VERSION")), format!("console   {}", public.console)];
@@ -136,7 +136,7 @@ impl Started {
         output::line(&lines.join("\n"))
     }
 
-    /// What a first start made, shown this once.
+    /// The credentials created at first start, which are shown only once.
     fn first_steps(&self, opamp: &str, data_dir: &Path) -> Vec<String> {
         let first = self.app.first_start();
         let mut lines = Vec::new();
@@ -208,7 +208,7 @@ async fn serve_and_rejoin(
     stop: impl Future<Output = ()>,
 ) -> Result<(), Failure> {
     let (config, mut ready) = (app.config().clone(), Some(ready));
-    let (asked, mut stop) = (AtomicBool::new(false), std::pin::pin!(stop));
+    let (stop_requested, mut stop) = (AtomicBool::new(false), std::pin::pin!(stop));
     loop {
         let spare = listeners
             .cluster
@@ -218,13 +218,13 @@ async fn serve_and_rejoin(
             .map_err(|error| Failure::of(&error))?;
         let stopped = async {
             stop.as_mut().await;
-            asked.store(true, Ordering::Relaxed);
+            stop_requested.store(true, Ordering::Relaxed);
         };
         listeners = match (
             app.serve(listeners, || ready.take().into_iter().for_each(|ready| ready()), stopped).await,
             spare,
         ) {
-            (Err(ServeError::Evicted), _) if asked.load(Ordering::Relaxed) => return Ok(()),
+            (Err(ServeError::Evicted), _) if stop_requested.load(Ordering::Relaxed) => return Ok(()),
             (Err(error @ ServeError::Evicted), Some(spare)) => {
                 tracing::warn!("{error}; rejoining");
                 spare
@@ -284,7 +284,7 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, NonZero::get)
 }
 
-/// Resolves at SIGTERM or SIGINT. A second signal ends the process at once.
+/// Resolves on SIGTERM or SIGINT. A second signal exits immediately.
 pub(crate) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
     use tokio::signal::unix::{SignalKind, signal};
     let failed = |error: std::io::Error| Failure::of(&error);

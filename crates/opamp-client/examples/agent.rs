@@ -1,10 +1,9 @@
-//! A small agent for tests and trials: it prints what happens as lines of JSON, applies any configuration
-//! (one with the word "fail" in it fails), and ends in good order on SIGTERM or SIGINT.
+//! A small agent for testing. It prints events as JSON lines, applies any configuration (rejecting those that contain
+//! "fail"), and shuts down gracefully on SIGTERM or SIGINT.
 //!
-//! `agent URL [--token T] [--ca FILE] [--insecure] [--gzip] [--state-dir D] [--interval SECONDS]
-//! [--name NAME] [--attribute KEY=VALUE] [--cert FILE --key FILE] [--connection-settings] [--csr]
-//! [--packages DIR (--package-key KEY | --allow-unsigned)] [--own-telemetry] [--custom-capability NAME]
-//! [--component KIND/NAME]`
+//! `agent URL [--token T] [--ca FILE] [--insecure] [--gzip] [--state-dir D] [--interval SECONDS] [--name NAME]
+//! [--attribute KEY=VALUE] [--cert FILE --key FILE] [--connection-settings] [--csr] [--packages DIR (--package-key KEY
+//! | --allow-unsigned)] [--own-telemetry] [--custom-capability NAME] [--component KIND/NAME]`
 //!
 //! It echoes custom messages, and rejects package versions and other connections that contain "fail".
 #![allow(clippy::print_stdout, clippy::print_stderr)]
@@ -49,21 +48,21 @@ struct Arguments {
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments = Arguments::parse(std::env::args().skip(1))?;
     let (client, events) = start(arguments).await?;
-    line(&[("event", "started"), ("instance_uid", &client.instance_uid().to_string())]);
+    print_json(&[("event", "started"), ("instance_uid", &client.instance_uid().to_string())]);
     let (mut term, mut int) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let stop = async {
         tokio::select! { _ = term.recv() => {}, _ = int.recv() => {} }
         client.stop().await;
     };
-    tokio::join!(stop, follow(&client, events));
+    tokio::join!(stop, handle_notifications(&client, events));
     Ok(())
 }
 
 impl Arguments {
-    fn parse(mut given: impl Iterator<Item = String>) -> Result<Self, String> {
+    fn parse(mut args: impl Iterator<Item = String>) -> Result<Self, String> {
         let mut arguments = Self { interval: 30, name: "opamp-client-example".to_owned(), ..Self::default() };
-        while let Some(argument) = given.next() {
-            let mut value = || given.next().ok_or_else(|| format!("{argument} needs a value"));
+        while let Some(argument) = args.next() {
+            let mut value = || args.next().ok_or_else(|| format!("{argument} needs a value"));
             match argument.as_str() {
                 "--token" => arguments.token = Some(value()?),
                 "--ca" => arguments.ca = Some(value()?),
@@ -179,7 +178,11 @@ async fn apply_other_connections(connections: OtherConnections) -> Result<(), St
         if settings.destination_endpoint.contains("fail") {
             return Err(format!("the endpoint of {name:?} contains the word \"fail\""));
         }
-        line(&[("event", "other_connection"), ("name", name), ("endpoint", &settings.destination_endpoint)]);
+        print_json(&[
+            ("event", "other_connection"),
+            ("name", name),
+            ("endpoint", &settings.destination_endpoint),
+        ]);
     }
     Ok(())
 }
@@ -237,38 +240,38 @@ fn healthy() -> ComponentHealth {
     }
 }
 
-async fn follow(client: &Client, mut events: Events) {
+async fn handle_notifications(client: &Client, mut events: Events) {
     while let Some(notification) = events.next_notification().await {
         match notification {
             Notification::Event(event) => handle(client, event),
-            Notification::ConnectionSettings(status) => line(&[
+            Notification::ConnectionSettings(status) => print_json(&[
                 ("event", "connection_settings"),
                 ("hash", &hex::encode(&status.last_connection_settings_hash)),
                 ("status", &format!("{:?}", status.status()).to_uppercase()),
                 ("error", &status.error_message),
             ]),
             Notification::CertificateRefused { reason } => {
-                line(&[("event", "certificate_refused"), ("reason", &reason)])
+                print_json(&[("event", "certificate_refused"), ("reason", &reason)])
             }
             Notification::PackageInstalled(it) => {
-                package_line(&it.name, &it.version, "INSTALLED", "", &it.path.to_string_lossy())
+                print_package_event(&it.name, &it.version, "INSTALLED", "", &it.path.to_string_lossy())
             }
-            Notification::PackageRemoved(it) => package_line(&it.name, &it.version, "REMOVED", "", ""),
+            Notification::PackageRemoved(it) => print_package_event(&it.name, &it.version, "REMOVED", "", ""),
             Notification::PackageFailed { name, version, reason } => {
-                package_line(&name, &version, "FAILED", &reason, "")
+                print_package_event(&name, &version, "FAILED", &reason, "")
             }
             Notification::ServerCustomCapabilities(names) => {
-                line(&[("event", "server_capabilities"), ("custom", &names.join(","))])
+                print_json(&[("event", "server_capabilities"), ("custom", &names.join(","))])
             }
             Notification::CustomMessage(message) => {
-                line(&[
+                print_json(&[
                     ("event", "custom_message"),
                     ("capability", &message.capability),
                     ("type", &message.r#type),
                     ("data", &String::from_utf8_lossy(&message.data)),
                 ]);
                 if let Err(error) = client.send_custom_message(message).await {
-                    line(&[("event", "ignored"), ("reason", &error.to_string())]);
+                    print_json(&[("event", "ignored"), ("reason", &error.to_string())]);
                 }
             }
             _ => {}
@@ -276,8 +279,8 @@ async fn follow(client: &Client, mut events: Events) {
     }
 }
 
-fn package_line(name: &str, version: &str, status: &str, error: &str, path: &str) {
-    line(&[
+fn print_package_event(name: &str, version: &str, status: &str, error: &str, path: &str) {
+    print_json(&[
         ("event", "package"),
         ("name", name),
         ("version", version),
@@ -290,21 +293,21 @@ fn package_line(name: &str, version: &str, status: &str, error: &str, path: &str
 fn handle(client: &Client, event: Event) {
     match event {
         Event::Connected { server } => {
-            line(&[("event", "connected"), ("server_capabilities", &format!("{server:?}"))]);
+            print_json(&[("event", "connected"), ("server_capabilities", &format!("{server:?}"))]);
         }
-        Event::Disconnected { reason, .. } => line(&[("event", "disconnected"), ("reason", &reason)]),
-        Event::FullStateRequested => line(&[("event", "report_full_state")]),
+        Event::Disconnected { reason, .. } => print_json(&[("event", "disconnected"), ("reason", &reason)]),
+        Event::FullStateRequested => print_json(&[("event", "report_full_state")]),
         Event::RemoteConfig(offer) => apply(client, offer),
         Event::InstanceUidChanged { new, .. } => {
-            line(&[("event", "instance_uid"), ("instance_uid", &new.to_string())]);
+            print_json(&[("event", "instance_uid"), ("instance_uid", &new.to_string())]);
         }
         Event::RestartRequested => {
-            line(&[("event", "restart")]);
+            print_json(&[("event", "restart")]);
             client.set_health(healthy());
         }
-        Event::MessageRefused { reason } => line(&[("event", "refused"), ("reason", &reason)]),
-        Event::Ignored { reason } => line(&[("event", "ignored"), ("reason", &reason)]),
-        Event::StorageFailed { reason } => line(&[("event", "storage_failed"), ("reason", &reason)]),
+        Event::MessageRefused { reason } => print_json(&[("event", "refused"), ("reason", &reason)]),
+        Event::Ignored { reason } => print_json(&[("event", "ignored"), ("reason", &reason)]),
+        Event::StorageFailed { reason } => print_json(&[("event", "storage_failed"), ("reason", &reason)]),
     }
 }
 
@@ -312,7 +315,7 @@ fn apply(client: &Client, offer: RemoteConfig) {
     let fails = |file: &AgentConfigFile| file.body.windows(4).any(|word| word == b"fail");
     let failed = offer.config.config_map.values().any(fails);
     let hash = hex::encode(&offer.hash);
-    line(&[
+    print_json(&[
         ("event", "remote_config"),
         ("hash", &hash),
         ("status", if failed { "FAILED" } else { "APPLIED" }),
@@ -325,7 +328,7 @@ fn apply(client: &Client, offer: RemoteConfig) {
     }
 }
 
-fn line(pairs: &[(&str, &str)]) {
+fn print_json(pairs: &[(&str, &str)]) {
     let body: Vec<String> =
         pairs.iter().map(|(key, value)| format!("{}:{}", json(key), json(value))).collect();
     println!("{{{}}}", body.join(","));

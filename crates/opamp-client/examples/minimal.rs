@@ -1,4 +1,4 @@
-//! The smallest useful agent: it connects, takes any configuration that is not empty, and stores who it is.
+//! A minimal agent: it connects, accepts any non-empty configuration, and persists its identity.
 #![allow(clippy::print_stderr)]
 
 use opamp_client::{Client, Event, FileStorage};

@@ -1,5 +1,5 @@
-//! Describes a client before it starts. Values given here are in the first report, and giving one sets the
-//! capability that goes with it; what lets the server change the agent has to be asked for (SEC-16).
+//! The client builder. Values set here go into the first report and enable the matching capability. Anything that lets
+//! the server change the agent is opt-in (SEC-16).
 
 mod optional;
 
@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::connections::routes::LocalSettings;
-use crate::dial::{TlsSetup, Way};
+use crate::dial::{Route, TlsSetup};
 use crate::events::{Events, Queue};
 use crate::flows::{self, Flows};
 use crate::headers::{FixedHeaders, HeadersProvider};
@@ -26,13 +26,13 @@ use crate::storage::{MemoryStorage, Storage};
 use crate::tls::{InvalidTls, Tls};
 use crate::{Client, Endpoint, InvalidEndpoint};
 
-/// A client that has not started.
+/// Configures and starts a client.
 pub struct Builder {
     url: String,
     description: wire::AgentDescription,
     capabilities: AgentCapabilities,
     status: Vec<Status>,
-    fixed: Result<HeaderMap, BuildError>,
+    static_headers: Result<HeaderMap, BuildError>,
     provider: Option<Arc<dyn HeadersProvider>>,
     tls: Tls,
     storage: Box<dyn FnOnce() -> Arc<Mutex<dyn Storage>> + Send>,
@@ -51,27 +51,27 @@ pub struct Builder {
 /// Why a client cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// The URL.
+    /// The URL is invalid.
     #[error(transparent)]
     Endpoint(#[from] InvalidEndpoint),
-    /// The times.
+    /// The timing settings are invalid.
     #[error(transparent)]
     Settings(#[from] InvalidSettings),
-    /// Certificates and keys.
+    /// A certificate or key is invalid.
     #[error(transparent)]
     Tls(#[from] InvalidTls),
-    /// A header that HTTP does not allow. Its value is not shown.
+    /// A header name or value is invalid. The message omits the value.
     #[error("invalid name or value in HTTP header {0:?}")]
     Header(String),
-    /// Stored state that cannot be read. Going on would give the agent a new identity.
+    /// The stored state cannot be read. Continuing would give the agent a new identity.
     #[error("cannot read the agent's stored state")]
     Storage(#[source] io::Error),
-    /// The system gives no random numbers.
+    /// The system's random number generator failed.
     #[error("cannot generate random bytes: {0}")]
     Random(String),
 }
 
-/// Time between pings on a quiet WebSocket.
+/// Ping interval on an idle WebSocket.
 const KEEP_ALIVE: Duration = Duration::from_secs(45);
 
 impl Builder {
@@ -81,7 +81,7 @@ impl Builder {
             description: wire::AgentDescription::default(),
             capabilities: [Bit::ReportsStatus, Bit::ReportsHeartbeat].into_iter().collect(),
             status: Vec::new(),
-            fixed: Ok(HeaderMap::new()),
+            static_headers: Ok(HeaderMap::new()),
             provider: None,
             tls: Tls::new(),
             storage: Box::new(|| Arc::new(Mutex::new(MemoryStorage::default()))),
@@ -104,66 +104,66 @@ impl Builder {
         self.identifying("service.name", name).identifying("service.version", version)
     }
 
-    /// One more identifying attribute (DESC-1).
+    /// Adds an identifying attribute (DESC-1).
     #[must_use]
     pub fn identifying(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.description.identifying_attributes.push(attribute(key, value));
         self
     }
 
-    /// One more attribute that says where the agent runs (DESC-4).
+    /// Adds a non-identifying attribute, such as where the agent runs (DESC-4).
     #[must_use]
     pub fn attribute(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.description.non_identifying_attributes.push(attribute(key, value));
         self
     }
 
-    /// The whole description, in place of what was said before.
+    /// Replaces the whole description.
     #[must_use]
     pub fn description(mut self, description: wire::AgentDescription) -> Self {
         self.description = description;
         self
     }
 
-    /// The agent's health at the start; the agent reports health.
+    /// Sets the initial health and enables ReportsHealth.
     #[must_use]
     pub fn health(self, health: wire::ComponentHealth) -> Self {
         self.with(Bit::ReportsHealth).status(Status::Health(health))
     }
 
-    /// What the agent runs on at the start; the agent reports its effective configuration.
+    /// Sets the initial effective configuration and enables ReportsEffectiveConfig.
     #[must_use]
     pub fn effective_config(self, config: wire::AgentConfigMap) -> Self {
         self.with(Bit::ReportsEffectiveConfig).status(Status::EffectiveConfig(config))
     }
 
-    /// The server may change the agent's configuration, and hears what became of it.
+    /// Accepts remote configuration from the server and reports its status.
     #[must_use]
     pub fn accept_remote_config(self) -> Self {
         self.with(Bit::AcceptsRemoteConfig).with(Bit::ReportsRemoteConfig)
     }
 
-    /// The server may ask the agent to restart.
+    /// Accepts the restart command.
     #[must_use]
     pub fn accept_restart(self) -> Self {
         self.with(Bit::AcceptsRestartCommand)
     }
 
-    /// Any part of the status at the start. The capability that it needs has to be set beside it.
+    /// Sets the initial value of any status part. Its capability must be enabled separately.
     #[must_use]
     pub fn status(mut self, status: Status) -> Self {
         self.status.push(status);
         self
     }
 
-    /// One more capability.
+    /// Adds a capability.
     #[must_use]
     pub fn with(mut self, capability: Bit) -> Self {
         self.capabilities = self.capabilities.with(capability);
         self
     }
 
-    /// Exactly these capabilities. ReportsStatus is added (CAP-7).
+    /// Replaces the capabilities. ReportsStatus is always added (CAP-7).
     #[must_use]
     pub fn capabilities(mut self, capabilities: AgentCapabilities) -> Self {
         self.capabilities = capabilities;
@@ -176,43 +176,43 @@ impl Builder {
         self.header(AUTHORIZATION.as_str(), &format!("Bearer {token}"))
     }
 
-    /// Sends one more header with every attempt.
+    /// Adds a header to every connection attempt and request.
     #[must_use]
     pub fn header(mut self, name: &str, value: &str) -> Self {
-        if let Ok(headers) = &mut self.fixed {
+        if let Ok(headers) = &mut self.static_headers {
             match (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) {
                 (Ok(name), Ok(mut value)) => {
                     value.set_sensitive(true);
                     headers.append(name, value);
                 }
-                _ => self.fixed = Err(BuildError::Header(name.chars().take(64).collect())),
+                _ => self.static_headers = Err(BuildError::Header(name.chars().take(64).collect())),
             }
         }
         self
     }
 
-    /// Asks for the headers at every attempt, in place of [`Self::header`] and [`Self::bearer_token`].
+    /// Gets the headers from `provider` on every attempt, instead of from [`Self::header`] and [`Self::bearer_token`].
     #[must_use]
     pub fn headers(mut self, provider: impl HeadersProvider) -> Self {
         self.provider = Some(Arc::new(provider));
         self
     }
 
-    /// Whom to trust and how to be known, for `wss` and `https`.
+    /// Sets the trusted CAs and client certificate for `wss` and `https`.
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = tls;
         self
     }
 
-    /// Where the agent's identity and its last remote configuration's status are kept; in memory by default.
+    /// Sets the storage for the agent's identity and last remote configuration status. Defaults to memory.
     #[must_use]
     pub fn storage(mut self, storage: impl Storage) -> Self {
         self.storage = Box::new(|| Arc::new(Mutex::new(storage)));
         self
     }
 
-    /// The identity of an agent that has none in storage, in place of a new random one.
+    /// Sets the identity to use if none is stored, instead of a random one.
     #[must_use]
     pub fn instance_uid(mut self, instance_uid: InstanceUid) -> Self {
         self.instance_uid = Some(instance_uid);
@@ -234,28 +234,29 @@ impl Builder {
         self
     }
 
-    /// All times of the session.
+    /// Sets all intervals and timeouts.
     #[must_use]
     pub fn timing(mut self, timing: Timing) -> Self {
         self.timing = timing;
         self
     }
 
-    /// Silence on a WebSocket after which it is pinged; after as much again it is given up. 45 s by default.
+    /// Idle time after which a WebSocket is pinged. It is dropped after the same time again without a response. 45 s by
+    /// default.
     #[must_use]
     pub fn keep_alive(mut self, keep_alive: Duration) -> Self {
         self.keep_alive = keep_alive;
         self
     }
 
-    /// Largest message that is read, after decompression: 16 MiB by default.
+    /// Maximum size of an incoming message after decompression: 16 MiB by default.
     #[must_use]
     pub fn max_message(mut self, limit: MessageLimit) -> Self {
         self.max_message = limit;
         self
     }
 
-    /// How many redirects in a row are followed: 5 by default, 0 for none.
+    /// Maximum number of consecutive redirects: 5 by default, 0 for none.
     #[must_use]
     pub fn max_redirects(mut self, count: u32) -> Self {
         self.max_redirects = count;
@@ -277,15 +278,15 @@ impl Builder {
         self
     }
 
-    /// Reads the stored state, starts the client's task on the present tokio runtime and returns at once: that
-    /// the server is reached is an event.
+    /// Loads the stored state and spawns the client's task on the current Tokio runtime. Does not wait for a
+    /// connection, which is reported as an event.
     pub async fn start(self) -> Result<(Client, Events), BuildError> {
         let endpoint = Endpoint::parse(&self.url)?;
         let tls = self.tls.clone();
         let tls = if endpoint.is_tls() { TlsSetup::Built(tls.build()?) } else { TlsSetup::Deferred(tls) };
         let headers = match self.provider {
             Some(provider) => provider,
-            None => Arc::new(FixedHeaders(self.fixed?)),
+            None => Arc::new(FixedHeaders(self.static_headers?)),
         };
         let storage = (self.storage)();
         let saved = load(storage.clone()).await.map_err(BuildError::Storage)?;
@@ -305,7 +306,7 @@ impl Builder {
             saved,
         };
         let mut session = AgentSession::new(settings, u64::from_le_bytes(random()?))?;
-        let way = Way {
+        let route = Route {
             allowed_hosts: self
                 .allowed_hosts
                 .map(|hosts| hosts.into_iter().chain([endpoint.host().to_owned()]).collect()),
@@ -321,33 +322,33 @@ impl Builder {
             keep_alive: self.keep_alive,
         };
         let durable = storage.lock().unwrap_or_else(PoisonError::into_inner).persists_connection();
-        let local = LocalSettings { way, tls: self.tls, durable };
+        let local = LocalSettings { route, tls: self.tls, durable };
         let flows = Flows::start(self.flows, &mut session, local, storage.clone()).await;
         Ok(spawn(session, flows.map_err(|reason| BuildError::Storage(io::Error::other(reason)))?, storage))
     }
 }
 
 fn spawn(session: AgentSession, flows: Flows, storage: Arc<Mutex<dyn Storage>>) -> (Client, Events) {
-    let (commands, received) = mpsc::unbounded_channel();
-    let (uid, uid_seen) = watch::channel(session.instance_uid());
-    let (running, running_seen) = watch::channel(());
+    let (commands, commands_rx) = mpsc::unbounded_channel();
+    let (uid, uid_rx) = watch::channel(session.instance_uid());
+    let (running, running_rx) = watch::channel(());
     let events = Arc::new(Queue::default());
     let runner = Runner {
         session,
-        way: flows.way(),
+        route: flows.route(),
         flows,
         storage,
-        commands: received,
+        commands: commands_rx,
         events: events.clone(),
         uid,
         running,
         clock: Instant::now(),
-        carrier: None,
+        transport_task: None,
         generation: 0,
         inputs: mpsc::channel(16),
     };
     tokio::spawn(runner.run());
-    (Client { commands, uid: uid_seen, running: running_seen }, Events::new(events))
+    (Client { commands, uid: uid_rx, running: running_rx }, Events::new(events))
 }
 
 fn load(storage: Arc<Mutex<dyn Storage>>) -> impl Future<Output = io::Result<Option<crate::Saved>>> {

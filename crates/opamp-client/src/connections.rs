@@ -45,7 +45,7 @@ const TELEMETRY_HOOK_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) enum Job {
     /// Validate a candidate. Its certificate may belong to one of these private keys.
     Prepare(Box<ConnectionSettingsOffers>, Vec<Bytes>),
-    /// Bring the application back to the accepted settings, after a start or a revert.
+    /// Reapply the accepted settings to the application, after a start or a revert.
     Restore(Box<ConnectionSettingsOffers>),
 }
 

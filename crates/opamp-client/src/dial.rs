@@ -1,4 +1,4 @@
-//! The way to a server up to the first byte of HTTP: name, TCP, TLS. Every failure says what a person can do.
+//! Connects to a server: DNS resolution, TCP and TLS. Error messages tell the user what to check.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,21 +18,21 @@ use crate::Tls;
 use crate::endpoint::Endpoint;
 use crate::headers::HeadersProvider;
 
-/// Everything that attempts have in common.
+/// The settings for connecting to one destination.
 #[derive(Clone)]
-pub(crate) struct Way {
+pub(crate) struct Route {
     pub(crate) endpoint: Endpoint,
     pub(crate) tls: TlsSetup,
     /// Whether names are resolved without libc.
     pub(crate) builtin_resolver: bool,
     pub(crate) headers: Arc<dyn HeadersProvider>,
     pub(crate) user_agent: String,
-    /// Largest message that is read, in bytes after decompression.
+    /// Maximum size of an incoming message, in bytes after decompression.
     pub(crate) max_message: usize,
     pub(crate) max_redirects: u32,
     /// Whether large requests are compressed (HTTP-17).
     pub(crate) gzip_requests: bool,
-    /// Silence after which a WebSocket is pinged, and then that again before it is given up (`C22`).
+    /// Idle time after which a WebSocket is pinged, and the timeout for the reply (`C22`).
     pub(crate) keep_alive: Duration,
     /// An offered proxy, which takes precedence over the environment.
     pub(crate) proxy: Option<Proxy>,
@@ -48,7 +48,7 @@ pub(crate) enum TlsSetup {
     Deferred(Tls),
 }
 
-impl Way {
+impl Route {
     pub(crate) fn check_host(&self, host: &str) -> Result<(), String> {
         let host = host.to_ascii_lowercase();
         let matches = |allowed: &String| match allowed.strip_prefix("*.") {
@@ -62,28 +62,28 @@ impl Way {
     }
 }
 
-/// How long one of several addresses may keep us from the next.
+/// Connect timeout for each resolved address.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-pub(crate) async fn dial(way: &Way, endpoint: &Endpoint) -> Result<Box<dyn Io>, Failure> {
-    way.check_host(endpoint.host()).map_err(Failure::Protocol)?;
-    let stream = connect(way, endpoint).await.map_err(Failure::Broken)?;
+pub(crate) async fn dial(route: &Route, endpoint: &Endpoint) -> Result<Box<dyn Io>, Failure> {
+    route.check_host(endpoint.host()).map_err(Failure::Protocol)?;
+    let stream = connect(route, endpoint).await.map_err(Failure::Broken)?;
     if !endpoint.is_tls() {
         return Ok(stream);
     }
-    handshake(way, endpoint.host(), stream).await.map_err(|error| match trust::cause(&error) {
+    handshake(route, endpoint.host(), stream).await.map_err(|error| match trust::cause(&error) {
         // Unlike a network error, a failed TLS check reverts candidate settings at once.
         Some(_) => Failure::Protocol(tls_error(endpoint, &error)),
         None => Failure::Broken(tls_error(endpoint, &error)),
     })
 }
 
-async fn handshake(way: &Way, host: &str, stream: Box<dyn Io>) -> io::Result<Box<dyn Io>> {
-    let config = match way.tls.clone() {
+async fn handshake(route: &Route, host: &str, stream: Box<dyn Io>) -> io::Result<Box<dyn Io>> {
+    let config = match route.tls.clone() {
         TlsSetup::Built(config) => config,
         TlsSetup::Deferred(tls) => tls.build().map_err(io::Error::other)?,
     };
@@ -91,35 +91,35 @@ async fn handshake(way: &Way, host: &str, stream: Box<dyn Io>) -> io::Result<Box
     Ok(Box::new(TlsConnector::from(config).connect(name, stream).await?))
 }
 
-async fn connect(way: &Way, endpoint: &Endpoint) -> Result<Box<dyn Io>, String> {
+async fn connect(route: &Route, endpoint: &Endpoint) -> Result<Box<dyn Io>, String> {
     let (host, port) = (endpoint.host(), endpoint.port());
-    let proxy = match &way.proxy {
+    let proxy = match &route.proxy {
         Some(proxy) => Some(proxy.with_target(host, port)),
         None if endpoint.is_tls() => Proxy::from_env(host, port)?,
         None => None,
     };
-    let Some(proxy) = proxy else { return connect_directly(way, (host, port)).await.map(without_delay) };
+    let Some(proxy) = proxy else { return connect_directly(route, (host, port)).await.map(with_nodelay) };
     if proxy.is_socks() {
-        return proxy.connect_socks().await.map(without_delay);
+        return proxy.connect_socks().await.map(with_nodelay);
     }
-    let stream = match connect_directly(way, proxy.address()).await.map(without_delay) {
+    let stream = match connect_directly(route, proxy.address()).await.map(with_nodelay) {
         // PROXY-4: the proxy gets the TLS settings of the connection that it carries.
         Ok(stream) if proxy.is_tls() => {
-            handshake(way, proxy.address().0, stream).await.map_err(|error| error.to_string())
+            handshake(route, proxy.address().0, stream).await.map_err(|error| error.to_string())
         }
         other => other,
     };
     proxy.tunnel(stream).await
 }
 
-fn without_delay(tcp: TcpStream) -> Box<dyn Io> {
-    // Messages are small and must not wait for each other. Failing to set this is harmless.
+fn with_nodelay(tcp: TcpStream) -> Box<dyn Io> {
+    // Messages are small, so disable Nagle's algorithm. Failing to do so is harmless.
     let _ = tcp.set_nodelay(true);
     Box::new(tcp)
 }
 
-async fn resolve(way: &Way, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-    if way.builtin_resolver {
+async fn resolve(route: &Route, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    if route.builtin_resolver {
         let found = outbound::dns::addresses(host).await.map_err(|error| error.to_string())?;
         return Ok(found.into_iter().map(|ip| SocketAddr::new(ip, port)).collect());
     }
@@ -128,29 +128,30 @@ async fn resolve(way: &Way, host: &str, port: u16) -> Result<Vec<SocketAddr>, St
     found.map(Iterator::collect).map_err(|error| format!("cannot resolve {host:?}: {error}"))
 }
 
-async fn connect_directly(way: &Way, (host, port): (&str, u16)) -> Result<TcpStream, String> {
-    let addresses = resolve(way, host, port).await?;
-    let mut last = format!("no address found for {host:?}");
+async fn connect_directly(route: &Route, (host, port): (&str, u16)) -> Result<TcpStream, String> {
+    let addresses = resolve(route, host, port).await?;
+    let mut last_error = format!("no address found for {host:?}");
     for address in addresses {
         match tokio::time::timeout(ADDRESS_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                last = format!("nothing is listening on {host} port {port} (connection refused)");
+                last_error = format!("nothing is listening on {host} port {port} (connection refused)");
             }
-            Ok(Err(error)) => last = format!("cannot reach {host} port {port}: {error}"),
+            Ok(Err(error)) => last_error = format!("cannot reach {host} port {port}: {error}"),
             Err(_) => {
-                last = format!("{host} port {port} did not accept a connection within {ADDRESS_TIMEOUT:?}")
+                last_error =
+                    format!("{host} port {port} did not accept a connection within {ADDRESS_TIMEOUT:?}")
             }
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 fn tls_error(endpoint: &Endpoint, error: &io::Error) -> String {
     let authority = endpoint.authority();
     let cause = trust::cause(error);
-    if let Some(words) = cause.and_then(trust::refusal) {
-        return format!("{authority}: {words}");
+    if let Some(message) = cause.and_then(trust::certificate_error_message) {
+        return format!("{authority}: {message}");
     }
     match cause {
         Some(rustls::Error::InvalidCertificate(CertificateError::Other(other))) => {
@@ -162,7 +163,7 @@ fn tls_error(endpoint: &Endpoint, error: &io::Error) -> String {
                 plain_url(endpoint)
             )
         }
-        Some(rustls::Error::AlertReceived(alert)) => refused_by_peer(&authority, *alert),
+        Some(rustls::Error::AlertReceived(alert)) => alert_message(&authority, *alert),
         Some(other) => format!("the TLS handshake with {authority} failed: {other}"),
         None if error.kind() == io::ErrorKind::UnexpectedEof
             || error.kind() == io::ErrorKind::ConnectionReset =>
@@ -175,20 +176,20 @@ fn tls_error(endpoint: &Endpoint, error: &io::Error) -> String {
     }
 }
 
-/// An alert can also come after the handshake: a TLS 1.3 server looks at the client's certificate last.
+/// Describes a TLS alert received after the handshake. A TLS 1.3 server verifies the client certificate last.
 pub(crate) fn late_alert(endpoint: &Endpoint, error: &(dyn std::error::Error + 'static)) -> Option<String> {
     let mut cause = Some(error);
     while let Some(error) = cause {
         let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         if let Some(rustls::Error::AlertReceived(alert)) = inner.and_then(|inner| inner.downcast_ref()) {
-            return Some(refused_by_peer(&endpoint.authority(), *alert));
+            return Some(alert_message(&endpoint.authority(), *alert));
         }
         cause = error.source();
     }
     None
 }
 
-fn refused_by_peer(authority: &str, alert: rustls::AlertDescription) -> String {
+fn alert_message(authority: &str, alert: rustls::AlertDescription) -> String {
     format!(
         "{authority} closed the TLS connection with alert {alert:?}; the client certificate may be \
          missing or not accepted"

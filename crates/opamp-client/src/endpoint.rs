@@ -1,12 +1,12 @@
-//! Where the server is: a URL whose scheme chooses the transport and TLS, and nothing else does (`V18`).
+//! The server URL. Its scheme alone selects the transport and TLS (`V18`).
 
 use opamp_proto::agent::Transport;
 use url::Url;
 
-/// The path that is taken when the URL has none (MODEL-7).
+/// The default path if the URL has none (MODEL-7).
 pub(crate) const DEFAULT_PATH: &str = "/v1/opamp";
 
-/// A server's address, checked.
+/// A validated server URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     url: Url,
@@ -14,26 +14,26 @@ pub struct Endpoint {
     tls: bool,
 }
 
-/// Why a text is no endpoint.
+/// An invalid endpoint URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidEndpoint {
-    /// Not a URL at all.
+    /// The text cannot be parsed as a URL.
     #[error("invalid endpoint URL")]
     NotAUrl(#[source] url::ParseError),
-    /// A scheme that OpAMP does not have.
+    /// The scheme is not supported by OpAMP.
     #[error("unsupported endpoint scheme {0:?}; use ws, wss, http or https")]
     Scheme(String),
-    /// No host in it.
+    /// The URL has no host.
     #[error("the endpoint has no host")]
     Host,
-    /// Credentials in a URL end up in logs.
+    /// The URL contains credentials, which would end up in logs.
     #[error("the endpoint contains a username or password; set an Authorization header instead")]
     Credentials,
 }
 
 impl Endpoint {
-    /// Reads `ws://`, `wss://`, `http://` or `https://`; without a path it is `/v1/opamp`. Without a port it
-    /// is the scheme's own (80 or 443), as everywhere on the web.
+    /// Parses a `ws://`, `wss://`, `http://` or `https://` URL. The path defaults to `/v1/opamp`, and the port to the
+    /// scheme's default (80 or 443).
     pub fn parse(text: &str) -> Result<Self, InvalidEndpoint> {
         Self::parse_with_path(text, DEFAULT_PATH)
     }
@@ -73,12 +73,12 @@ impl Endpoint {
         Ok(Self { url, transport, tls })
     }
 
-    /// How messages travel to it.
+    /// The transport that the scheme selects.
     pub fn transport(&self) -> Transport {
         self.transport
     }
 
-    /// Whether the way to it is encrypted.
+    /// Whether the connection uses TLS.
     pub fn is_tls(&self) -> bool {
         self.tls
     }
@@ -88,12 +88,12 @@ impl Endpoint {
         self.url.host_str().unwrap_or_default().trim_start_matches('[').trim_end_matches(']')
     }
 
-    /// The port, given or the scheme's own.
+    /// The explicit port, or the scheme's default.
     pub fn port(&self) -> u16 {
         self.url.port_or_known_default().unwrap_or(if self.tls { 443 } else { 80 })
     }
 
-    /// `host:port`, for a Host header and for messages; without the port where it is the scheme's own.
+    /// `host:port`, for the Host header and for messages. The scheme's default port is omitted.
     pub fn authority(&self) -> String {
         match (self.url.host_str(), self.url.port()) {
             (Some(host), Some(port)) => format!("{host}:{port}"),
@@ -128,8 +128,8 @@ impl Endpoint {
             .map_err(|error| format!("invalid redirect location: {error}"))
     }
 
-    /// Whether credentials for `self` may be shown to `other`: the same host and port, or the same host's
-    /// standard TLS port in place of its plain one.
+    /// Whether credentials for `self` may be sent to `other`: the same host and port, or an upgrade from port 80 to TLS
+    /// on port 443 of the same host.
     pub(crate) fn trusts(&self, other: &Self) -> bool {
         let same_port = self.port() == other.port() && self.tls == other.tls;
         let upgraded = self.port() == 80 && other.port() == 443 && other.tls;

@@ -1,5 +1,5 @@
-//! What the application hears. The queue is bounded without ever making the session wait: a remote
-//! configuration that was not fetched yet gives way to a newer one, and of the rest the oldest goes first.
+//! Events for the application. The queue is bounded and never blocks the session: a newer remote configuration replaces
+//! a queued one, and otherwise the oldest event is dropped.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,55 +10,55 @@ use opamp_proto::wire::{self, AgentConfigMap};
 use opamp_proto::{InstanceUid, ServerCapabilities};
 use tokio::sync::Notify;
 
-/// Events that wait for an application that does not fetch them.
-const MAX_WAITING: usize = 256;
+/// Maximum number of queued events.
+const MAX_QUEUED: usize = 256;
 
-/// One thing that the application may want to know.
+/// An event for the application.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// The server answered for the first time, or again.
+    /// The server responded for the first time, or again after a disconnect.
     Connected {
-        /// What it can do; unspecified when it did not say.
+        /// The server's capabilities; unspecified if it sent none.
         server: ServerCapabilities,
     },
     /// The server cannot be reached.
     Disconnected {
-        /// Why, for people. Never holds a secret.
+        /// A human-readable reason. Never contains a secret.
         reason: String,
         /// When the next attempt is made; `None` after a stop.
         retry_in: Option<Duration>,
     },
     /// Apply this, then call [`crate::Client::config_applied`] or [`crate::Client::config_failed`].
     RemoteConfig(RemoteConfig),
-    /// The server asked for the full state and gets it; nothing to do.
+    /// The server requested a full state report. The client sends it automatically.
     FullStateRequested,
-    /// The server gave the agent another identity. It is stored already.
+    /// The server assigned a new `instance_uid`, which is already stored.
     InstanceUidChanged {
-        /// The value before.
+        /// The previous value.
         old: InstanceUid,
-        /// The value from now on.
+        /// The new value.
         new: InstanceUid,
     },
     /// The server asks the agent to restart.
     RestartRequested,
     /// The server refused a message, which is not sent again.
     MessageRefused {
-        /// The server's words.
+        /// The server's error message.
         reason: String,
     },
-    /// Something that the server sent was left out.
+    /// A message or field from the server was ignored.
     Ignored {
-        /// What and why.
+        /// What was ignored and why.
         reason: String,
     },
-    /// State could not be stored; the client goes on without.
+    /// State could not be stored. The client continues without persisting it.
     StorageFailed {
-        /// Why.
+        /// The storage error.
         reason: String,
     },
 }
 
-/// An [`Event`], or news from one of the optional flows.
+/// An [`Event`], or a notification from one of the optional flows.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Notification {
@@ -75,7 +75,7 @@ pub enum Notification {
     PackageInstalled(crate::Package),
     /// A package was deleted because it is no longer offered.
     PackageRemoved(crate::Package),
-    /// An install or removal failed or was cancelled. The agent keeps what it had.
+    /// An install or removal failed or was cancelled. The installed version is unchanged.
     PackageFailed {
         /// The package.
         name: String,
@@ -90,10 +90,10 @@ pub enum Notification {
     CustomMessage(wire::CustomMessage),
 }
 
-/// A configuration that the server wants the agent to run on.
+/// A remote configuration offered by the server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RemoteConfig {
-    /// Names it in the answer.
+    /// Identifies the configuration when reporting its outcome.
     pub hash: Bytes,
     /// The files by name.
     pub config: AgentConfigMap,
@@ -175,10 +175,10 @@ impl Queue {
             return;
         }
         if is_config(&event) {
-            inner.events.retain(|waiting| !is_config(waiting));
+            inner.events.retain(|queued| !is_config(queued));
         }
-        if inner.events.len() >= MAX_WAITING {
-            let oldest = inner.events.iter().position(|waiting| !is_config(waiting));
+        if inner.events.len() >= MAX_QUEUED {
+            let oldest = inner.events.iter().position(|queued| !is_config(queued));
             if let Some(Notification::CustomMessage(_)) = inner.events.remove(oldest.unwrap_or(0)) {
                 tracing::warn!(
                     "dropped a custom message because the application is not reading notifications"

@@ -10,14 +10,14 @@ use tokio::task::JoinSet;
 
 use crate::connections::routes::{LocalSettings, Routes};
 use crate::connections::{self, Job, OtherConnections, OtherConnectionsHook, Prepared, certificate};
-use crate::dial::Way;
+use crate::dial::Route;
 use crate::hook::blocking;
 use crate::runner::Request;
 use crate::storage::with_storage;
 use crate::{Event, Notification, Packages, Storage, packages};
 
-/// Outgoing custom messages that may wait, unless the application chooses another bound.
-const CUSTOM_QUEUE: usize = 64;
+/// Default capacity of the outgoing custom message queue.
+const DEFAULT_CUSTOM_QUEUE_CAPACITY: usize = 64;
 
 /// The builder's options for the optional flows.
 #[derive(Default)]
@@ -58,10 +58,10 @@ impl Flows {
         if options.request_certificate && !local.durable {
             return Err("requesting a certificate needs durable storage, such as FileStorage".to_owned());
         }
-        session.enable_custom_messages(options.custom_queue.unwrap_or(CUSTOM_QUEUE));
+        session.enable_custom_messages(options.custom_queue.unwrap_or(DEFAULT_CUSTOM_QUEUE_CAPACITY));
         if options.connection_settings {
             let settings = wire::OpAmpConnectionSettings {
-                destination_endpoint: local.way.endpoint.as_str().to_owned(),
+                destination_endpoint: local.route.endpoint.as_str().to_owned(),
                 certificate: local
                     .tls
                     .key_pem()
@@ -114,7 +114,7 @@ impl Flows {
     }
 
     /// The route for the next OpAMP connection.
-    pub(crate) fn way(&self) -> Arc<Way> {
+    pub(crate) fn route(&self) -> Arc<Route> {
         match self.candidate.as_ref().filter(|_| self.on_trial) {
             Some(candidate) => candidate.opamp.clone(),
             None => self.accepted.borrow().opamp_at(SystemTime::now()),
@@ -145,7 +145,8 @@ impl Flows {
                 self.on_trial = true;
             }
             Action::SettingsReset => {
-                (self.on_trial, self.renewal_check) = (false, now);
+                self.on_trial = false;
+                self.renewal_check = now;
                 self.accepted.send_replace(self.candidate.take()?);
             }
             Action::SettingsResolved(status) => {
@@ -162,7 +163,7 @@ impl Flows {
                     + if valid {
                         certificate::hold_off(state, SystemTime::now())
                     } else {
-                        certificate::RETRY
+                        certificate::RETRY_INTERVAL
                     };
                 return Some(Notification::CertificateRefused { reason });
             }
@@ -197,7 +198,7 @@ impl Flows {
 
     pub(crate) fn prepared(&mut self, prepared: Prepared) -> Command {
         Command::SettingsPrepared(prepared.and_then(|(settings, routes)| {
-            self.local.tls.check_downgrade(&self.way().endpoint, &routes.opamp.endpoint)?;
+            self.local.tls.check_downgrade(&self.route().endpoint, &routes.opamp.endpoint)?;
             self.candidate = Some(routes);
             Ok(settings)
         }))
@@ -243,10 +244,10 @@ impl Flows {
         }
         let due_in = certificate::renewal_in(state, uid, SystemTime::now());
         if !forced && !due_in.is_zero() {
-            self.renewal_check = now + due_in.min(certificate::RETRY);
+            self.renewal_check = now + due_in.min(certificate::RETRY_INTERVAL);
             return;
         }
-        self.renewal_check = now + certificate::RETRY;
+        self.renewal_check = now + certificate::RETRY_INTERVAL;
         match certificate::request(uid) {
             Ok(command) => session.command(now, command),
             Err(error) => tracing::error!(%error, "cannot generate a CSR"),

@@ -1,15 +1,16 @@
-//! Headers that the application adds to every connection attempt or request, asked for anew each time, so
-//! that a token that was refused can be another one at the next attempt (`C20`).
+//! Application-supplied headers. They are fetched for every connection attempt or request, so a rejected token can be
+//! replaced before the next one (`C20`).
 
 use std::future::Future;
 use std::pin::Pin;
 
 use http::HeaderMap;
 
-/// What a provider gives: headers, or why there are none (without secrets; it is shown to the user).
+/// The result of a provider: headers, or an error message. The message is shown to the user and must not contain
+/// secrets.
 pub type HeadersFuture = Pin<Box<dyn Future<Output = Result<HeaderMap, String>> + Send>>;
 
-/// Gives the headers of one attempt. An async closure that returns `Result<HeaderMap, String>` is one.
+/// Provides the headers for each attempt. Implemented for async closures that return `Result<HeaderMap, String>`.
 pub trait HeadersProvider: Send + Sync + 'static {
     /// Called once per WebSocket handshake or HTTP request.
     fn headers(&self) -> HeadersFuture;

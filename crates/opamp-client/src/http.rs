@@ -1,5 +1,5 @@
-//! The plain HTTP transport: one request at a time over a connection that is kept (CLOSE-7). Also what the
-//! WebSocket handshake shares with it: HTTP/1.1 on a dialled stream, status codes in words, redirects.
+//! The plain HTTP transport: one request at a time over a keep-alive connection (CLOSE-7). Also holds the code shared
+//! with the WebSocket handshake: HTTP/1.1 connections, status code messages and redirects.
 
 use std::io::Read;
 use std::time::{Duration, SystemTime};
@@ -15,23 +15,23 @@ use opamp_proto::InstanceUid;
 use opamp_proto::agent::Failure;
 use tokio::task::JoinHandle;
 
-use crate::dial::{Way, dial, late_alert};
+use crate::dial::{Route, dial, late_alert};
 use crate::endpoint::Endpoint;
 
 /// The media type of every request and response (HTTP-14).
 const PROTOBUF: &str = "application/x-protobuf";
 
-/// Requests smaller than this do not get smaller.
-const GZIP_FROM: usize = 1024;
+/// Minimum request size for gzip. Smaller requests do not shrink.
+const GZIP_MIN_BYTES: usize = 1024;
 
-/// How much of an error's body is read, so that the connection can be used again (`C12`).
-const DRAIN: usize = 64 * 1024;
+/// Maximum number of bytes of an error body that are read so that the connection can be reused (`C12`).
+const MAX_DRAIN_BYTES: usize = 64 * 1024;
 
 /// An open HTTP/1.1 connection.
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     driver: JoinHandle<()>,
-    /// Where it leads; not the configured endpoint after a redirect.
+    /// The connected endpoint, which differs from the configured one after a redirect.
     endpoint: Endpoint,
     used: bool,
 }
@@ -43,12 +43,12 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    pub(crate) async fn open(way: &Way, endpoint: &Endpoint) -> Result<Self, Failure> {
-        let stream = dial(way, endpoint).await?;
+    pub(crate) async fn open(route: &Route, endpoint: &Endpoint) -> Result<Self, Failure> {
+        let stream = dial(route, endpoint).await?;
         let (sender, connection) = handshake(TokioIo::new(stream))
             .await
             .map_err(|error| Failure::Broken(hyper_error(endpoint, &error)))?;
-        // The end of the connection shows in the sender; `with_upgrades` lets a WebSocket leave it.
+        // The sender detects when the connection ends. `with_upgrades` allows the WebSocket upgrade.
         let driver = tokio::spawn(async move { drop(connection.with_upgrades().await) });
         Ok(Self { sender, driver, endpoint: endpoint.clone(), used: false })
     }
@@ -61,51 +61,50 @@ impl Connection {
         self.sender.send_request(request).await
     }
 
-    /// Lets the stream go its own way after an upgrade.
+    /// Detaches the connection's driver task after an upgrade.
     pub(crate) fn release(mut self) -> JoinHandle<()> {
         std::mem::replace(&mut self.driver, tokio::spawn(std::future::ready(())))
     }
 }
 
-/// Sends one message and gives the body of the answer. Leaves the connection in `slot` when it can be used
-/// again.
+/// Sends one message and returns the response body. Leaves the connection in `slot` if it can be reused.
 pub(crate) async fn exchange(
-    way: &Way,
+    route: &Route,
     slot: &mut Option<Connection>,
     instance_uid: InstanceUid,
     payload: &Bytes,
 ) -> Result<Bytes, Failure> {
     let mut endpoint =
-        slot.as_ref().map_or_else(|| way.endpoint.clone(), |connection| connection.endpoint.clone());
-    for _ in 0..=way.max_redirects {
-        let headers = attempt_headers(way, &endpoint).await?;
-        let request = || post(way, &endpoint, &headers, instance_uid, payload);
-        let (connection, response) = send_once(way, slot, &endpoint, request).await?;
+        slot.as_ref().map_or_else(|| route.endpoint.clone(), |connection| connection.endpoint.clone());
+    for _ in 0..=route.max_redirects {
+        let headers = attempt_headers(route, &endpoint).await?;
+        let request = || post(route, &endpoint, &headers, instance_uid, payload);
+        let (connection, response) = send_once(route, slot, &endpoint, request).await?;
         let status = response.status();
         if let Some(next) = redirect(&endpoint, &response)? {
             tracing::debug!(to = %next, "the server redirects");
             endpoint = next;
             continue;
         }
-        let answer = read(way, &endpoint, response).await;
+        let result = read(route, &endpoint, response).await;
         let usable =
-            answer.is_ok() || (status != StatusCode::OK && !matches!(answer, Err(Failure::Protocol(_))));
+            result.is_ok() || (status != StatusCode::OK && !matches!(result, Err(Failure::Protocol(_))));
         *slot = usable.then_some(connection);
-        return answer;
+        return result;
     }
-    Err(too_many_redirects(way))
+    Err(too_many_redirects(route))
 }
 
-/// Over the kept connection, or over a new one when that turns out to be closed: a server may close an idle
-/// connection at any time, also while the request is on its way. The body is the same (`C1`).
+/// Sends over the keep-alive connection, or over a new one if that turns out to be closed: a server may close an idle
+/// connection at any time, even while a request is in flight. The body is identical (`C1`).
 async fn send_once(
-    way: &Way,
+    route: &Route,
     slot: &mut Option<Connection>,
     endpoint: &Endpoint,
     request: impl Fn() -> Result<Request<Full<Bytes>>, Failure>,
 ) -> Result<(Connection, Response<Incoming>), Failure> {
     if let Some(mut connection) =
-        slot.take().filter(|kept| kept.endpoint == *endpoint && !kept.sender.is_closed())
+        slot.take().filter(|idle| idle.endpoint == *endpoint && !idle.sender.is_closed())
     {
         match connection.send(request()?).await {
             Ok(response) => return Ok((connection, response)),
@@ -113,17 +112,19 @@ async fn send_once(
             Err(error) => return Err(Failure::Broken(hyper_error(endpoint, &error))),
         }
     }
-    let mut connection = Connection::open(way, endpoint).await?;
+    let mut connection = Connection::open(route, endpoint).await?;
     let response =
         connection.send(request()?).await.map_err(|error| Failure::Broken(hyper_error(endpoint, &error)))?;
     connection.used = true;
     Ok((connection, response))
 }
 
-/// The application's headers, unless the endpoint is one that they were not meant for (`C19`).
-pub(crate) async fn attempt_headers(way: &Way, endpoint: &Endpoint) -> Result<HeaderMap, Failure> {
-    let mut headers = if way.endpoint.trusts(endpoint) {
-        way.headers
+/// The headers for one attempt. The application's headers are sent only to the endpoint they were configured for
+/// (`C19`).
+pub(crate) async fn attempt_headers(route: &Route, endpoint: &Endpoint) -> Result<HeaderMap, Failure> {
+    let mut headers = if route.endpoint.trusts(endpoint) {
+        route
+            .headers
             .headers()
             .await
             .map_err(|text| Failure::Broken(format!("cannot get request headers: {text}")))?
@@ -133,20 +134,21 @@ pub(crate) async fn attempt_headers(way: &Way, endpoint: &Endpoint) -> Result<He
     let host = HeaderValue::from_str(&endpoint.authority())
         .map_err(|_| Failure::Broken("the endpoint's host is not a valid Host header".to_owned()))?;
     headers.insert(header::HOST, host);
-    if let Ok(agent) = HeaderValue::from_str(&way.user_agent) {
+    if let Ok(agent) = HeaderValue::from_str(&route.user_agent) {
         headers.entry(header::USER_AGENT).or_insert(agent);
     }
     Ok(headers)
 }
 
 fn post(
-    way: &Way,
+    route: &Route,
     endpoint: &Endpoint,
     headers: &HeaderMap,
     instance_uid: InstanceUid,
     payload: &Bytes,
 ) -> Result<Request<Full<Bytes>>, Failure> {
-    let compressed = (way.gzip_requests && payload.len() >= GZIP_FROM).then(|| gzip(payload)).flatten();
+    let compressed =
+        (route.gzip_requests && payload.len() >= GZIP_MIN_BYTES).then(|| gzip(payload)).flatten();
     let mut request = Request::builder().method(Method::POST).uri(endpoint.target());
     if let Some(all) = request.headers_mut() {
         all.extend(headers.clone());
@@ -172,12 +174,12 @@ fn gzip(payload: &[u8]) -> Option<Bytes> {
     Some(compressed.into())
 }
 
-async fn read(way: &Way, endpoint: &Endpoint, response: Response<Incoming>) -> Result<Bytes, Failure> {
+async fn read(route: &Route, endpoint: &Endpoint, response: Response<Incoming>) -> Result<Bytes, Failure> {
     let (head, body) = response.into_parts();
     if head.status != StatusCode::OK {
         let failure = status_failure(endpoint, head.status, &head.headers);
-        let drained = Limited::new(body, DRAIN).collect().await.is_ok();
-        return Err(if drained { failure } else { unread(failure) });
+        let drained = Limited::new(body, MAX_DRAIN_BYTES).collect().await.is_ok();
+        return Err(if drained { failure } else { log_undrained_body(failure) });
     }
     let kind = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     if kind
@@ -188,7 +190,7 @@ async fn read(way: &Way, endpoint: &Endpoint, response: Response<Incoming>) -> R
             "{endpoint} returned content type {kind:?}; it is not an OpAMP server"
         )));
     }
-    let limit = way.max_message;
+    let limit = route.max_message;
     let too_large = || Failure::Protocol(format!("the server's response is larger than {limit} bytes"));
     let body = Limited::new(body, limit).collect().await.map_err(|error| {
         if error.is::<http_body_util::LengthLimitError>() {
@@ -203,8 +205,8 @@ async fn read(way: &Way, endpoint: &Endpoint, response: Response<Incoming>) -> R
     let body = body.to_bytes();
     match head.headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes) {
         None | Some(b"identity" | b"") => Ok(body),
-        Some(coding) if coding.eq_ignore_ascii_case(b"gzip") => gunzip(&body, limit).map_err(|damaged| {
-            damaged.map_or_else(too_large, |error| {
+        Some(coding) if coding.eq_ignore_ascii_case(b"gzip") => gunzip(&body, limit).map_err(|gzip_error| {
+            gzip_error.map_or_else(too_large, |error| {
                 Failure::Protocol(format!("invalid gzip in the response: {error}"))
             })
         }),
@@ -212,9 +214,8 @@ async fn read(way: &Way, endpoint: &Endpoint, response: Response<Incoming>) -> R
     }
 }
 
-/// A failure after which the connection holds unread bytes; the caller drops it for a protocol failure only,
-/// and an endless error body is one.
-fn unread(failure: Failure) -> Failure {
+/// Logs that an error response's body was not fully read, and returns the failure unchanged.
+fn log_undrained_body(failure: Failure) -> Failure {
     match failure {
         Failure::Status { code, retry_after, text } => {
             tracing::debug!(code, "the error response body was too long to read");
@@ -224,7 +225,7 @@ fn unread(failure: Failure) -> Failure {
     }
 }
 
-/// `Err(None)`: too large. `C26`: never more than the limit is held.
+/// Returns `Err(None)` if the result is too large. Decompression stops at the limit (`C26`).
 fn gunzip(body: &[u8], limit: usize) -> Result<Bytes, Option<std::io::Error>> {
     let mut inflated = Vec::new();
     let bound = limit as u64 + 1;
@@ -232,7 +233,7 @@ fn gunzip(body: &[u8], limit: usize) -> Result<Bytes, Option<std::io::Error>> {
     if inflated.len() > limit { Err(None) } else { Ok(inflated.into()) }
 }
 
-/// Where a redirect leads, if the answer is one.
+/// The redirect target, if the response is a redirect.
 pub(crate) fn redirect(
     endpoint: &Endpoint,
     response: &Response<Incoming>,
@@ -257,11 +258,11 @@ pub(crate) fn location<'a>(
     Ok(Some(location))
 }
 
-pub(crate) fn too_many_redirects(way: &Way) -> Failure {
-    Failure::Broken(format!("{} redirects more than {} times", way.endpoint, way.max_redirects))
+pub(crate) fn too_many_redirects(route: &Route) -> Failure {
+    Failure::Broken(format!("{} redirects more than {} times", route.endpoint, route.max_redirects))
 }
 
-/// A refusal in words (`C20`).
+/// Maps an error status to a failure with a human-readable message (`C20`).
 pub(crate) fn status_failure(endpoint: &Endpoint, status: StatusCode, headers: &HeaderMap) -> Failure {
     let text = match status.as_u16() {
         401 => "the server rejected the credentials (401); check the token or the Authorization header"
@@ -272,7 +273,7 @@ pub(crate) fn status_failure(endpoint: &Endpoint, status: StatusCode, headers: &
         413 => "the message is too large for the server (413)".to_owned(),
         429 => "rate limited by the server (429)".to_owned(),
         503 => "the server is overloaded or down for maintenance (503)".to_owned(),
-        // Go's HTTP server says this, with status 400, to plain HTTP on a TLS port.
+        // Go's HTTP server responds with 400 to plain HTTP on a TLS port.
         400 if !endpoint.is_tls() => {
             format!("{endpoint} returned Bad Request (400); if it expects TLS, use {}", tls_url(endpoint))
         }
@@ -281,7 +282,7 @@ pub(crate) fn status_failure(endpoint: &Endpoint, status: StatusCode, headers: &
     Failure::Status { code: status.as_u16(), retry_after: retry_after(headers, SystemTime::now()), text }
 }
 
-/// `Retry-After` in both of its forms; a date in the past is zero, anything else nothing (`C5`).
+/// Parses `Retry-After` as seconds or as a date. A past date is zero, and an invalid value is `None` (`C5`).
 pub(crate) fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let value = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
     if !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit()) {

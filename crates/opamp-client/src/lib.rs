@@ -1,9 +1,8 @@
 //! An OpAMP client: sockets, timers and storage around the agent session of `opamp-proto`.
 //!
-//! Commands go in through [`Client`], events come out of [`Events`].
-//! Both transports are here: `ws://` and `wss://` open a WebSocket,
-//! `http://` and `https://` poll. The client reconnects, backs off, resends and reports by itself, as the
-//! specification says; an application says what its state is and hears what the server wants.
+//! Send commands through [`Client`] and receive events from [`Events`]. Both transports are supported: `ws://` and
+//! `wss://` open a WebSocket, while `http://` and `https://` poll. The client handles reconnects, backoff,
+//! retransmission and status reports as specified; the application sets its status and handles the server's requests.
 //!
 //! Connection settings, client certificates, [`Packages`], custom messages and own telemetry (cargo feature
 //! `own-telemetry`) are enabled on the [`Builder`] and reported through [`Events::next_notification`].
@@ -13,10 +12,9 @@
 #![doc = "```no_run"]
 #![doc = include_str!("../examples/minimal.rs")]
 #![doc = "```"]
-//!
-//! Reading order: [`Builder`], [`Client`], [`Events`] and [`Event`]; [`Storage`] and [`HeadersProvider`] are
-//! what an application can put in; inside, `runner.rs` is the task that owns the session, `ws.rs` and
-//! `http.rs` are the two ways to a server over `dial.rs` and `tls.rs`.
+//! Reading order: [`Builder`], [`Client`], [`Events`] and [`Event`]. [`Storage`] and [`HeadersProvider`] are the
+//! extension points. Internally, `runner.rs` is the task that owns the session, and `ws.rs` and `http.rs` are the two
+//! transports, built on `dial.rs` and `tls.rs`.
 
 mod builder;
 mod client;

@@ -33,11 +33,11 @@ pub struct PackageLimits {
     pub download_bytes: u64,
     /// Largest total size of an archive's files: 4 GiB by default.
     pub extracted_bytes: u64,
-    /// Most files, links and directories in an archive: 100,000 by default.
+    /// Maximum number of files, links and directories in an archive: 100,000 by default.
     pub entries: usize,
     /// Time without data after which a download is retried: 60 s by default.
     pub stall_timeout: Duration,
-    /// First pause between download attempts, which then doubles: 1 s by default.
+    /// Initial delay between download attempts, which then doubles: 1 s by default.
     pub retry_pause: Duration,
     /// Time limit for each call of the hook: 10 minutes by default.
     pub hook_timeout: Duration,

@@ -1,6 +1,6 @@
-//! The task that owns an agent session: it carries commands, time and what comes from the server into the
-//! session, and the session's outputs to the server, to storage and to the application. It never waits for the
-//! network itself: a carrier task does, and can be dropped at any moment.
+//! The task that owns an agent session. It feeds commands, timers and server messages into the session, and routes its
+//! outputs to the server, storage and the application. Network I/O runs in a separate transport task, which can be
+//! dropped at any time.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,17 +15,17 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::connections::Prepared;
-use crate::dial::Way;
+use crate::dial::Route;
 use crate::events::{Event, Notification, Queue, RemoteConfig};
 use crate::flows::Flows;
 use crate::storage::{Storage, with_storage};
-use crate::ws::Order;
+use crate::ws::WsCommand;
 use crate::{http, ws};
 
-/// What a connection heard, with the number of the connection: what an old one still says is told apart.
-type Numbered = (u64, Input);
+/// An input from a transport task, tagged with its generation so that inputs from old connections can be discarded.
+type TaggedInput = (u64, Input);
 
-/// What the application and the workers ask of the runner.
+/// A request to the runner from the application or a worker.
 pub(crate) enum Request {
     Input(Input),
     Custom(opamp_proto::wire::CustomMessage, oneshot::Sender<Result<(), CustomMessageError>>),
@@ -37,39 +37,39 @@ pub(crate) enum Request {
 pub(crate) struct Runner {
     pub(crate) flows: Flows,
     pub(crate) session: AgentSession,
-    pub(crate) way: Arc<Way>,
+    pub(crate) route: Arc<Route>,
     pub(crate) storage: Arc<Mutex<dyn Storage>>,
     pub(crate) commands: mpsc::UnboundedReceiver<Request>,
     pub(crate) events: Arc<Queue>,
     pub(crate) uid: watch::Sender<InstanceUid>,
-    /// Dropped at the very end: whoever waits for the stop waits for that.
+    /// Dropped last, which signals `Client::stop` that the runner has finished.
     pub(crate) running: watch::Sender<()>,
     pub(crate) clock: Instant,
-    pub(crate) carrier: Option<Carrier>,
+    pub(crate) transport_task: Option<TransportTask>,
     pub(crate) generation: u64,
-    pub(crate) inputs: (mpsc::Sender<Numbered>, mpsc::Receiver<Numbered>),
+    pub(crate) inputs: (mpsc::Sender<TaggedInput>, mpsc::Receiver<TaggedInput>),
 }
 
 /// A task that holds the connection to the server.
-pub(crate) struct Carrier {
+pub(crate) struct TransportTask {
     task: JoinHandle<()>,
-    orders: Orders,
+    sender: TransportSender,
 }
 
-enum Orders {
-    WebSocket(mpsc::UnboundedSender<Order>),
+enum TransportSender {
+    WebSocket(mpsc::UnboundedSender<WsCommand>),
     Http(mpsc::UnboundedSender<(InstanceUid, Bytes)>),
 }
 
-/// A carrier's way back. What a dropped carrier still says is not heard.
-pub(crate) struct Inputs {
+/// Sends inputs from a transport task to the runner, which discards them once the task has been replaced.
+pub(crate) struct InputSender {
     generation: u64,
-    sender: mpsc::Sender<Numbered>,
+    sender: mpsc::Sender<TaggedInput>,
 }
 
-impl Inputs {
+impl InputSender {
     pub(crate) async fn send(&self, input: Input) {
-        // An error means that the runner is gone, and then this task is about to be dropped.
+        // An error means that the runner has stopped, so this task is about to be dropped.
         let _ = self.sender.send((self.generation, input)).await;
     }
 }
@@ -78,7 +78,7 @@ impl Runner {
     pub(crate) async fn run(mut self) {
         self.handle(Input::Start);
         let mut abandoned = false;
-        while self.carry_out().await {
+        while self.process_outputs().await {
             #[cfg(feature = "own-telemetry")]
             self.flows.update_telemetry(&self.session);
             let renewal = self.flows.renewal_check(self.session.connection_state());
@@ -92,7 +92,7 @@ impl Runner {
                 }
             };
             let request = tokio::select! {
-                // The application that let go of its handle wants no more agent.
+                // Stop when the application has dropped its last handle.
                 command = self.commands.recv(), if !abandoned => {
                     abandoned = command.is_none();
                     command.unwrap_or(Request::Input(Input::Stop))
@@ -106,15 +106,15 @@ impl Runner {
                 }
                 () = timer => Request::Input(Input::Timer),
             };
-            self.serve(request);
+            self.handle_request(request);
         }
-        self.drop_carrier().await;
+        self.abort_transport().await;
         self.flows.stop().await;
         self.events.end();
         drop(self.running);
     }
 
-    fn serve(&mut self, request: Request) {
+    fn handle_request(&mut self, request: Request) {
         let now = self.now();
         match request {
             Request::Input(Input::Timer) => {
@@ -132,26 +132,25 @@ impl Runner {
     }
 
     fn handle(&mut self, input: Input) {
-        if matches!(input, Input::Failed(_)) && self.way.endpoint.transport() == Transport::WebSocket {
-            // The carrier has ended; the next one is another generation.
-            self.carrier = None;
-        } else if matches!(input, Input::Failed(_)) && !Arc::ptr_eq(&self.way, &self.flows.way()) {
-            // The HTTP carrier's route is stale, for example because its certificate has expired.
-            self.carrier = None;
+        if matches!(input, Input::Failed(_)) && self.route.endpoint.transport() == Transport::WebSocket {
+            // The transport task has ended; the next one gets a new generation.
+            self.transport_task = None;
+        } else if matches!(input, Input::Failed(_)) && !Arc::ptr_eq(&self.route, &self.flows.route()) {
+            // The HTTP transport task's route is stale, for example because its certificate has expired.
+            self.transport_task = None;
         }
         let now = self.now();
         self.session.handle(now, input);
     }
 
-    /// The runner's clock starts with it and counts whole milliseconds, rounded up so that a timer that has
-    /// fired is not early.
+    /// Milliseconds since the runner started, rounded up so that a fired timer is never early.
     fn now(&self) -> Moment {
         let elapsed = self.clock.elapsed();
         Moment(u64::try_from(elapsed.as_micros().div_ceil(1000)).unwrap_or(u64::MAX))
     }
 
-    /// False: the session is over.
-    async fn carry_out(&mut self) -> bool {
+    /// Executes the session's pending actions and outputs. Returns false once the session has stopped.
+    async fn process_outputs(&mut self) -> bool {
         while let Some(action) = self.session.poll_action() {
             let switches = matches!(
                 action,
@@ -162,8 +161,8 @@ impl Runner {
                 self.events.notify(notification);
             }
             if switches {
-                self.drop_carrier().await;
-                self.way = self.flows.way();
+                self.abort_transport().await;
+                self.route = self.flows.route();
             }
         }
         while let Some(output) = self.session.poll_output() {
@@ -172,15 +171,17 @@ impl Runner {
                 Output::Connect => self.connect().await,
                 Output::Send { instance_uid, payload } => self.send(instance_uid, payload),
                 Output::Close => {
-                    if let Some(Carrier { orders: Orders::WebSocket(orders), .. }) = &self.carrier {
-                        let _ = orders.send(Order::Close);
+                    if let Some(TransportTask { sender: TransportSender::WebSocket(sender), .. }) =
+                        &self.transport_task
+                    {
+                        let _ = sender.send(WsCommand::Close);
                     }
                 }
-                Output::Abort => self.drop_carrier().await,
+                Output::Abort => self.abort_transport().await,
                 Output::ApplyConfig { hash, config } => {
                     self.events.push(Event::RemoteConfig(RemoteConfig { hash, config }));
                 }
-                Output::Event(event) => self.tell(event),
+                Output::Event(event) => self.emit_event(event),
                 Output::Stopped => return false,
             }
         }
@@ -188,59 +189,62 @@ impl Runner {
     }
 
     async fn connect(&mut self) {
-        self.drop_carrier().await;
-        self.way = self.flows.way();
-        let (orders, received) = mpsc::unbounded_channel();
-        let (way, inputs) = (self.way.clone(), self.inputs());
+        self.abort_transport().await;
+        self.route = self.flows.route();
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let (route, inputs) = (self.route.clone(), self.inputs());
         let task = tokio::spawn(async move {
-            let failure = ws::run(&way, received, &inputs).await;
+            let failure = ws::run(&route, receiver, &inputs).await;
             inputs.send(Input::Failed(failure)).await;
         });
-        self.carrier = Some(Carrier { task, orders: Orders::WebSocket(orders) });
+        self.transport_task = Some(TransportTask { task, sender: TransportSender::WebSocket(sender) });
     }
 
     fn send(&mut self, instance_uid: InstanceUid, payload: Bytes) {
-        if self.carrier.is_none() && self.way.endpoint.transport() == Transport::Http {
-            self.carrier = Some(self.http_carrier());
+        if self.transport_task.is_none() && self.route.endpoint.transport() == Transport::Http {
+            self.transport_task = Some(self.spawn_http_transport());
         }
-        // A carrier that has just ended has said so, and its failure is the next input.
-        match &self.carrier {
-            Some(Carrier { orders: Orders::WebSocket(orders), .. }) => {
-                drop(orders.send(Order::Send(payload)))
+        // If the transport task has just ended, its failure is already queued as the next input.
+        match &self.transport_task {
+            Some(TransportTask { sender: TransportSender::WebSocket(sender), .. }) => {
+                drop(sender.send(WsCommand::Send(payload)))
             }
-            Some(Carrier { orders: Orders::Http(orders), .. }) => drop(orders.send((instance_uid, payload))),
+            Some(TransportTask { sender: TransportSender::Http(sender), .. }) => {
+                drop(sender.send((instance_uid, payload)))
+            }
             None => {}
         }
     }
 
-    fn http_carrier(&mut self) -> Carrier {
-        self.way = self.flows.way();
-        let (orders, mut received) = mpsc::unbounded_channel::<(InstanceUid, Bytes)>();
-        let (way, inputs) = (self.way.clone(), self.inputs());
+    fn spawn_http_transport(&mut self) -> TransportTask {
+        self.route = self.flows.route();
+        let (sender, mut receiver) = mpsc::unbounded_channel::<(InstanceUid, Bytes)>();
+        let (route, inputs) = (self.route.clone(), self.inputs());
         let task = tokio::spawn(async move {
             let mut connection = None;
-            while let Some((instance_uid, payload)) = received.recv().await {
-                let input = match http::exchange(&way, &mut connection, instance_uid, &payload).await {
+            while let Some((instance_uid, payload)) = receiver.recv().await {
+                let input = match http::exchange(&route, &mut connection, instance_uid, &payload).await {
                     Ok(body) => Input::Received(body),
                     Err(failure) => Input::Failed(failure),
                 };
                 inputs.send(input).await;
             }
         });
-        Carrier { task, orders: Orders::Http(orders) }
+        TransportTask { task, sender: TransportSender::Http(sender) }
     }
 
-    fn inputs(&mut self) -> Inputs {
+    fn inputs(&mut self) -> InputSender {
         self.generation += 1;
-        Inputs { generation: self.generation, sender: self.inputs.0.clone() }
+        InputSender { generation: self.generation, sender: self.inputs.0.clone() }
     }
 
-    /// DUP-1: waits until the connection is really gone, which is at the carrier's next pause.
-    async fn drop_carrier(&mut self) {
-        if let Some(carrier) = self.carrier.take() {
+    /// DUP-1: aborts the transport task and waits until the connection is closed, which happens at the task's next
+    /// await point.
+    async fn abort_transport(&mut self) {
+        if let Some(transport) = self.transport_task.take() {
             self.generation += 1;
-            carrier.task.abort();
-            let _ = carrier.task.await;
+            transport.task.abort();
+            let _ = transport.task.await;
         }
     }
 
@@ -253,18 +257,18 @@ impl Runner {
         self.events.push(Event::StorageFailed { reason });
     }
 
-    fn tell(&mut self, event: agent::Event) {
+    fn emit_event(&mut self, event: agent::Event) {
         let event = match event {
             agent::Event::Connected { server } => {
-                tracing::info!(endpoint = %self.way.endpoint, "connected");
+                tracing::info!(endpoint = %self.route.endpoint, "connected");
                 Event::Connected { server }
             }
             agent::Event::Disconnected { reason, next } => {
                 let retry_in = match next {
-                    Restarting::In(pause) => Some(pause),
+                    Restarting::In(delay) => Some(delay),
                     Restarting::Never => None,
                 };
-                tracing::info!(endpoint = %self.way.endpoint, reason, ?retry_in, "not connected");
+                tracing::info!(endpoint = %self.route.endpoint, reason, ?retry_in, "not connected");
                 Event::Disconnected { reason, retry_in }
             }
             agent::Event::FullStateRequested => Event::FullStateRequested,

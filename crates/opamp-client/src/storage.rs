@@ -1,4 +1,4 @@
-//! What an agent keeps over a restart: a trait, a file for it, and memory for agents that keep nothing.
+//! Persistence of agent state across restarts: the `Storage` trait, with file and in-memory implementations.
 
 use std::fs;
 use std::io::{self, Write};
@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use opamp_proto::agent::{ConnectionState, Saved, SavedConfig};
 use opamp_proto::wire::RemoteConfigStatuses;
 
-/// Keeps an agent's state. Called from a thread that may block.
+/// Persists an agent's state. Called from a thread that may block.
 pub trait Storage: Send + 'static {
-    /// What was stored last; `None` for an agent that never stored anything.
+    /// Returns the last saved state, or `None` if nothing was ever saved.
     fn load(&mut self) -> io::Result<Option<Saved>>;
-    /// Stores durably: when this returns, a crash no longer loses it.
+    /// Saves the state durably: once this returns, it survives a crash.
     fn save(&mut self, saved: &Saved) -> io::Result<()>;
 
     /// Whether [`Self::save_connection`] survives a restart. If not, offered certificates are rejected (CONN-25).
@@ -47,26 +47,26 @@ impl Storage for MemoryStorage {
     }
 }
 
-/// Keeps state in one small text file with mode 0600, replaced as a whole (`C38`): a crash leaves either the
-/// old file or the new one. Offered connection settings go into `opamp-connection` beside it, in the same way.
+/// Stores state in one small text file with mode 0600, replaced atomically (`C38`): a crash leaves either the old file
+/// or the new one. Offered connection settings are stored the same way in `opamp-connection` next to it.
 #[derive(Debug)]
 pub struct FileStorage {
     path: PathBuf,
 }
 
-/// First line of the file: its format, so that a later one can be told from it.
+/// First line of the file, which identifies the format version.
 const FORMAT: &str = "opamp-client-state 1";
 
 const CONNECTION_FILE: &str = "opamp-connection";
 const CONNECTION_FORMAT: &str = "opamp-client-connection 1\n";
 
 impl FileStorage {
-    /// `directory/opamp-state`; the directory is made when the first state is stored.
+    /// Stores state in `directory/opamp-state`. The directory is created on the first save.
     pub fn new(directory: impl AsRef<Path>) -> Self {
         Self { path: directory.as_ref().join("opamp-state") }
     }
 
-    /// The file.
+    /// The path of the state file.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -75,8 +75,8 @@ impl FileStorage {
 impl Storage for FileStorage {
     fn load(&mut self) -> io::Result<Option<Saved>> {
         match fs::read_to_string(&self.path) {
-            Ok(text) => parse(&text).map(Some).map_err(|what| {
-                io::Error::new(io::ErrorKind::InvalidData, format!("{}: {what}", self.path.display()))
+            Ok(text) => parse(&text).map(Some).map_err(|reason| {
+                io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", self.path.display()))
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -84,7 +84,7 @@ impl Storage for FileStorage {
     }
 
     fn save(&mut self, saved: &Saved) -> io::Result<()> {
-        write_atomically(&self.path, print(saved).as_bytes())
+        write_atomically(&self.path, serialize(saved).as_bytes())
     }
 
     fn persists_connection(&self) -> bool {
@@ -130,7 +130,7 @@ fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().unwrap_or_else(|| Path::new("."));
     fs::create_dir_all(directory)?;
     let temporary = path.with_extension("new");
-    // A file that a crash left behind could have any mode; a new one has ours from its first byte on.
+    // A leftover file from a crash could have any mode. Creating a new one ensures 0600 from the start.
     ignore_missing(fs::remove_file(&temporary))?;
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
     file.write_all(bytes)?;
@@ -146,7 +146,7 @@ pub(crate) fn ignore_missing<T: Default>(result: io::Result<T>) -> io::Result<T>
     }
 }
 
-fn print(saved: &Saved) -> String {
+fn serialize(saved: &Saved) -> String {
     let mut text = format!("{FORMAT}\ninstance_uid {}\n", saved.instance_uid);
     if let Some(config) = &saved.remote_config {
         let status = config.status.as_str_name();

@@ -1,12 +1,12 @@
-//! TLS towards the server: verified by default (`C27`), with the system's certificate authorities, others on
-//! top, pinned keys in their place, and a certificate of the agent's own where the server wants one.
+//! TLS configuration. Servers are verified by default (`C27`) against the system's CAs, plus any extra CAs, or against
+//! pinned keys instead. A client certificate is optional.
 
 mod offered;
 
 use std::fmt;
 use std::sync::Arc;
 
-use outbound::trust::{self, Authorities, Judge, Shown, refused};
+use outbound::trust::{self, PresentedChain, TrustPolicy, TrustedRoots, certificate_error};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
@@ -15,7 +15,7 @@ use rustls::{CertificateError, ClientConfig, RootCertStore};
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SpkiPin([u8; 32]);
 
-/// How to trust the server and how to be known to it.
+/// TLS settings: which servers to trust, and the client certificate.
 #[derive(Debug, Default, Clone)]
 pub struct Tls {
     extra_ca: Vec<CertificateDer<'static>>,
@@ -42,22 +42,22 @@ impl fmt::Debug for Identity {
 /// Why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidTls {
-    /// The text is no PEM with at least one certificate.
+    /// The PEM is invalid or contains no certificate.
     #[error("no usable certificate in the CA PEM: {0}")]
     Authority(String),
-    /// The agent's own certificate or key cannot be used.
+    /// The client certificate or key is invalid.
     #[error("invalid client certificate: {0}")]
     Identity(String),
-    /// No pin in this text.
+    /// The text is not a valid pin.
     #[error(
         "a pin must be the SHA-256 of a public key as 64 hexadecimal digits or 44 Base64 characters, \
          optionally prefixed with \"sha256/\""
     )]
     Pin,
-    /// Nothing would be trusted.
+    /// No CA is available to trust.
     #[error("no trusted CA: the system trust store is empty and none was configured")]
     NoAuthority,
-    /// The TLS library refuses the combination.
+    /// The TLS library rejected the configuration.
     #[error("cannot set up TLS: {0}")]
     Setup(String),
 }
@@ -79,22 +79,22 @@ impl Tls {
         Ok(self)
     }
 
-    /// Trusts only what was given here, not the system's certificate authorities.
+    /// Trusts only the CAs added here, not the system's.
     #[must_use]
     pub fn without_system_ca(mut self) -> Self {
         self.without_system_ca = true;
         self
     }
 
-    /// Trusts exactly the certificate authorities with a pinned key. The server's certificate must lead to
-    /// one that is in the server's chain or was given with [`Self::with_ca_pem`].
+    /// Trusts only the CAs with a pinned key. The server's certificate must chain to such a CA, either in the server's
+    /// chain or added with [`Self::with_ca_pem`].
     #[must_use]
     pub fn with_pin(mut self, pin: SpkiPin) -> Self {
         self.pins.push(pin);
         self
     }
 
-    /// Shows the server a certificate of the agent's own; chain and key as PEM.
+    /// Sets the client certificate chain and key, as PEM.
     pub fn with_client_certificate_pem(mut self, chain: &[u8], key: &[u8]) -> Result<Self, InvalidTls> {
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
         let certificates = certificates.map_err(|error| InvalidTls::Identity(error.to_string()))?;
@@ -105,7 +105,7 @@ impl Tls {
         Ok(self)
     }
 
-    /// Accepts any certificate. Whoever is on the way can then read and change everything, credentials too.
+    /// Accepts any certificate. An on-path attacker can then read and modify all traffic, including credentials.
     #[must_use]
     pub fn danger_accept_any_certificate(mut self) -> Self {
         self.insecure = true;
@@ -135,7 +135,7 @@ impl Tls {
 
     fn trust(&self) -> Result<Trust, InvalidTls> {
         if self.insecure {
-            return Ok(Trust::Anyone);
+            return Ok(Trust::Insecure);
         }
         if !self.pins.is_empty() {
             let pins = self.pins.iter().map(|pin| pin.0).collect();
@@ -143,7 +143,7 @@ impl Tls {
         }
         let mut roots = RootCertStore::empty();
         if !self.without_system_ca {
-            // Single unreadable files among hundreds are the system's affair.
+            // Unreadable certificates in the system store are skipped.
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         }
         for authority in &self.extra_ca {
@@ -152,71 +152,75 @@ impl Tls {
         if roots.is_empty() {
             return Err(InvalidTls::NoAuthority);
         }
-        let authorities = Authorities::new(roots).map_err(|error| InvalidTls::Setup(error.to_string()))?;
+        let authorities = TrustedRoots::new(roots).map_err(|error| InvalidTls::Setup(error.to_string()))?;
         Ok(Trust::Authorities(authorities))
     }
 }
 
 #[derive(Debug)]
 enum Trust {
-    Authorities(Authorities),
+    Authorities(TrustedRoots),
     Pins { pins: Vec<[u8; 32]>, known: Vec<CertificateDer<'static>> },
-    Anyone,
+    Insecure,
 }
 
-/// Says of a certificate that is refused who issued it and what can be done.
-impl Judge for Trust {
-    fn judge(&self, shown: &Shown<'_>) -> Result<(), rustls::Error> {
-        let believed = match self {
-            Self::Anyone => return Ok(()),
-            Self::Authorities(authorities) => authorities.vouch(shown),
-            Self::Pins { pins, known } => pinned(pins, shown.intermediates.iter().chain(known))?.vouch(shown),
+/// Adds the issuer and a suggested fix to verification errors.
+impl TrustPolicy for Trust {
+    fn verify_chain(&self, presented: &PresentedChain<'_>) -> Result<(), rustls::Error> {
+        let verified = match self {
+            Self::Insecure => return Ok(()),
+            Self::Authorities(authorities) => authorities.verify(presented),
+            Self::Pins { pins, known } => {
+                pinned(pins, presented.intermediates.iter().chain(known))?.verify(presented)
+            }
         };
-        believed.map_err(|error| explain(error, shown))
+        verified.map_err(|error| explain(error, presented))
     }
 }
 
 fn pinned<'a>(
     pins: &[[u8; 32]],
     candidates: impl Iterator<Item = &'a CertificateDer<'a>>,
-) -> Result<Authorities, rustls::Error> {
+) -> Result<TrustedRoots, rustls::Error> {
     let mut roots = RootCertStore::empty();
     trust::add_pinned(&mut roots, pins, candidates)?;
     if roots.is_empty() {
         let text = "no CA in the server's chain matches a pinned key; the pin is for another server, or the \
              server does not send its CA certificate";
-        return Err(refused(text));
+        return Err(certificate_error(text));
     }
-    Authorities::new(roots)
+    TrustedRoots::new(roots)
 }
 
-fn explain(error: rustls::Error, shown: &Shown<'_>) -> rustls::Error {
+fn explain(error: rustls::Error, presented: &PresentedChain<'_>) -> rustls::Error {
     let rustls::Error::InvalidCertificate(reason) = &error else { return error };
-    let issuer = issuer(shown.leaf).unwrap_or_else(|| "an unknown CA".to_owned());
-    let name = shown.name.to_str();
+    let issuer = issuer(presented.leaf).unwrap_or_else(|| "an unknown CA".to_owned());
+    let name = presented.name.to_str();
     match reason {
-        reason if untrusted(reason) => refused(format!(
+        reason if untrusted(reason) => certificate_error(format!(
             "the server's certificate was issued by {issuer}, which is not trusted; \
              if it is yours, give its certificate to the client as an additional certificate authority"
         )),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            refused(format!(
+            certificate_error(format!(
                 "the server's certificate, issued by {issuer}, is not valid for the name {name:?}; use a \
                  name in the certificate, or give the server a certificate for this name"
             ))
         }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => refused(format!(
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => certificate_error(format!(
             "the server's certificate, issued by {issuer}, has expired, or this machine's clock is wrong"
         )),
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => refused(format!(
-            "the server's certificate, issued by {issuer}, is not valid yet, or this machine's clock is wrong"
-        )),
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            certificate_error(format!(
+                "the server's certificate, issued by {issuer}, is not valid yet, or this machine's clock is wrong"
+            ))
+        }
         _ => error,
     }
 }
 
-/// A self-signed certificate fails as a certificate authority in the wrong place, which the TLS library knows
-/// only by name.
+/// Whether the issuer is untrusted. A self-signed certificate fails with `CaUsedAsEndEntity`, which rustls exposes only
+/// through `Debug`.
 fn untrusted(reason: &CertificateError) -> bool {
     match reason {
         CertificateError::UnknownIssuer => true,
@@ -233,7 +237,7 @@ fn issuer(certificate: &CertificateDer<'_>) -> Option<String> {
 }
 
 impl SpkiPin {
-    /// The pin of a certificate, given as DER; `None` when it is no certificate.
+    /// The pin of a DER certificate; `None` if it cannot be parsed.
     pub fn of_certificate(certificate: &[u8]) -> Option<Self> {
         trust::spki_sha256(&CertificateDer::from(certificate)).map(Self)
     }

@@ -1,5 +1,5 @@
-//! The WebSocket transport: handshake, frames both ways at once, pings of our own. The only module that knows
-//! the WebSocket library. No compression is offered (Ambiguity 61).
+//! The WebSocket transport: handshake, full-duplex frames and keep-alive pings. The only module that uses the WebSocket
+//! library directly. Compression is not offered (Ambiguity 61).
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -25,12 +25,12 @@ use yawc::close::CloseCode;
 use yawc::frame::OpCode;
 use yawc::{Frame, Options, Role, WebSocket};
 
-use crate::dial::Way;
+use crate::dial::Route;
 use crate::http::{Connection, attempt_headers, hyper_error, redirect, status_failure, too_many_redirects};
 
-/// What the owner of the connection asks for.
+/// A command from the runner.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum WsCommand {
     Send(Bytes),
     Close,
 }
@@ -38,17 +38,17 @@ pub(crate) enum Order {
 /// RFC 6455, section 1.3.
 const ACCEPT_GUID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// Read and write buffer: reports are a few kilobytes, heartbeats a few bytes.
-const BUFFER: usize = 1024;
+/// Read and write buffer size. Reports are a few kilobytes, heartbeats a few bytes.
+const BUFFER_SIZE: usize = 1024;
 
-/// Opens a connection and carries frames until it ends. Says `Connected`, then `Sent` and `Received`, and at
-/// the end the `Failed` that this returns.
+/// Opens a connection and relays frames until it ends. Emits `Connected`, then `Sent` and `Received`, and returns the
+/// failure that ended it.
 pub(crate) async fn run(
-    way: &Way,
-    mut orders: mpsc::UnboundedReceiver<Order>,
-    inputs: &super::runner::Inputs,
+    route: &Route,
+    mut commands: mpsc::UnboundedReceiver<WsCommand>,
+    inputs: &super::runner::InputSender,
 ) -> Failure {
-    let mut pump = match open(way).await {
+    let mut pump = match open(route).await {
         Ok(pump) => pump,
         Err(failure) => return failure,
     };
@@ -57,14 +57,14 @@ pub(crate) async fn run(
         let deadline = pump.deadline();
         let step = tokio::select! {
             step = poll_fn(|cx| pump.poll(cx)) => step,
-            order = orders.recv() => {
+            order = commands.recv() => {
                 match order {
-                    Some(Order::Send(payload)) => pump.outbox.push(Frame::binary(payload), true),
-                    Some(Order::Close) | None => pump.outbox.push(Frame::close(CloseCode::Normal, ""), false),
+                    Some(WsCommand::Send(payload)) => pump.outbox.push(Frame::binary(payload), true),
+                    Some(WsCommand::Close) | None => pump.outbox.push(Frame::close(CloseCode::Normal, ""), false),
                 }
                 continue;
             }
-            () = tokio::time::sleep_until(deadline) => match pump.silence() {
+            () = tokio::time::sleep_until(deadline) => match pump.on_idle() {
                 Some(failure) => return failure,
                 None => continue,
             },
@@ -73,8 +73,8 @@ pub(crate) async fn run(
             Step::Sent => inputs.send(Input::Sent).await,
             Step::Received(payload) => inputs.send(Input::Received(payload)).await,
             Step::Ended(failure) => return failure,
-            Step::Refuse(code, failure) => {
-                pump.last_words(code, &failure).await;
+            Step::Violation(code, failure) => {
+                pump.close_with_error(code, &failure).await;
                 return failure;
             }
             Step::PeerClosed(failure) => {
@@ -85,11 +85,11 @@ pub(crate) async fn run(
     }
 }
 
-async fn open(way: &Way) -> Result<Pump, Failure> {
-    let mut endpoint = way.endpoint.clone();
-    for _ in 0..=way.max_redirects {
-        let headers = attempt_headers(way, &endpoint).await?;
-        let mut connection = Connection::open(way, &endpoint).await?;
+async fn open(route: &Route) -> Result<Pump, Failure> {
+    let mut endpoint = route.endpoint.clone();
+    for _ in 0..=route.max_redirects {
+        let headers = attempt_headers(route, &endpoint).await?;
+        let mut connection = Connection::open(route, &endpoint).await?;
         let key = new_key()?;
         let mut request = Request::builder().method(Method::GET).uri(endpoint.target());
         if let Some(all) = request.headers_mut() {
@@ -114,16 +114,16 @@ async fn open(way: &Way) -> Result<Pump, Failure> {
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(status_failure(&endpoint, response.status(), response.headers()));
         }
-        if response.headers().get(header::SEC_WEBSOCKET_ACCEPT) != Some(&accept_of(&key)) {
+        if response.headers().get(header::SEC_WEBSOCKET_ACCEPT) != Some(&accept_key(&key)) {
             return Err(Failure::Protocol(format!("{endpoint} did not complete the WebSocket handshake")));
         }
         let driver = connection.release();
         let upgraded = hyper::upgrade::on(&mut response)
             .await
             .map_err(|error| Failure::Broken(hyper_error(&endpoint, &error)))?;
-        return Pump::new(way, upgraded, driver);
+        return Pump::new(route, upgraded, driver);
     }
-    Err(too_many_redirects(way))
+    Err(too_many_redirects(route))
 }
 
 fn new_key() -> Result<HeaderValue, Failure> {
@@ -133,29 +133,29 @@ fn new_key() -> Result<HeaderValue, Failure> {
     HeaderValue::from_str(&BASE64_STANDARD.encode(nonce)).map_err(|error| Failure::Broken(error.to_string()))
 }
 
-fn accept_of(key: &HeaderValue) -> HeaderValue {
+fn accept_key(key: &HeaderValue) -> HeaderValue {
     let digest = Sha1::new().chain_update(key.as_bytes()).chain_update(ACCEPT_GUID).finalize();
     HeaderValue::from_str(&BASE64_STANDARD.encode(digest)).unwrap_or(HeaderValue::from_static(""))
 }
 
-/// What one turn of the pump came to.
+/// The result of polling the connection.
 enum Step {
     Received(Bytes),
     Sent,
-    /// The connection is gone.
+    /// The connection was lost.
     Ended(Failure),
-    /// The peer broke a rule: tell it with this code and go.
-    Refuse(CloseCode, Failure),
-    /// The peer's Close frame came.
+    /// The peer violated the protocol; close with this code.
+    Violation(CloseCode, Failure),
+    /// The peer sent a Close frame.
     PeerClosed(Failure),
 }
 
-/// Both directions of one connection, in one place, so that no write waits for a read or the reverse (`C30`).
+/// Drives both directions of one connection, so that writes and reads never block each other (`C30`).
 struct Pump {
     socket: WebSocket<TokioIo<Upgraded>>,
     outbox: Outbox,
     keep_alive: Duration,
-    heard: Instant,
+    last_received: Instant,
     pinged: bool,
     max_message: usize,
     driver: JoinHandle<()>,
@@ -168,33 +168,33 @@ impl Drop for Pump {
 }
 
 impl Pump {
-    fn new(way: &Way, upgraded: Upgraded, driver: JoinHandle<()>) -> Result<Self, Failure> {
+    fn new(route: &Route, upgraded: Upgraded, driver: JoinHandle<()>) -> Result<Self, Failure> {
         // The library's limits are exclusive.
-        let limit = way.max_message + 1;
+        let limit = route.max_message + 1;
         let options = Options::default()
             .without_compression()
             .with_limits(limit, limit)
-            .with_read_buffer_capacity(BUFFER)
-            .with_write_buffer_capacity(BUFFER);
+            .with_read_buffer_capacity(BUFFER_SIZE)
+            .with_write_buffer_capacity(BUFFER_SIZE);
         let socket = WebSocket::from_stream(TokioIo::new(upgraded), Role::Client, options)
             .map_err(|error| Failure::Broken(format!("cannot set up the WebSocket: {error}")))?;
         Ok(Self {
             socket,
             outbox: Outbox::default(),
-            keep_alive: way.keep_alive,
-            heard: Instant::now(),
+            keep_alive: route.keep_alive,
+            last_received: Instant::now(),
             pinged: false,
-            max_message: way.max_message,
+            max_message: route.max_message,
             driver,
         })
     }
 
     fn deadline(&self) -> Instant {
-        self.heard + if self.pinged { self.keep_alive * 2 } else { self.keep_alive }
+        self.last_received + if self.pinged { self.keep_alive * 2 } else { self.keep_alive }
     }
 
-    /// Nothing came for a while: a ping first, and the end after as much time again.
-    fn silence(&mut self) -> Option<Failure> {
+    /// Handles an idle timeout: sends a ping the first time, and fails the second time.
+    fn on_idle(&mut self) -> Option<Failure> {
         if self.pinged {
             return Some(Failure::Broken(format!("the server was silent for {:?}", self.keep_alive * 2)));
         }
@@ -214,9 +214,9 @@ impl Pump {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Err(error)) => return Poll::Ready(self.read_error(&error)),
                 Poll::Ready(Ok(frame)) => {
-                    self.heard = Instant::now();
+                    self.last_received = Instant::now();
                     self.pinged = false;
-                    if let Some(step) = take(frame) {
+                    if let Some(step) = handle_frame(frame) {
                         return Poll::Ready(step);
                     }
                 }
@@ -229,28 +229,28 @@ impl Pump {
         match error {
             E::FrameTooLarge => {
                 let text = format!("the server sent a message of more than {} bytes", self.max_message);
-                Step::Refuse(CloseCode::Size, Failure::Protocol(text))
+                Step::Violation(CloseCode::Size, Failure::Protocol(text))
             }
             E::ConnectionClosed => Step::Ended(Failure::Broken("connection lost".to_owned())),
             E::IoError(_) => Step::Ended(broken(error)),
-            _ => Step::Refuse(
+            _ => Step::Violation(
                 CloseCode::Protocol,
                 Failure::Protocol(format!("WebSocket protocol error from the server: {error}")),
             ),
         }
     }
 
-    /// Our Close frame, unless the library has put one into its queue for an error that it found itself.
-    async fn last_words(&mut self, code: CloseCode, failure: &Failure) {
+    /// Sends our Close frame, unless the library has already queued one for an error that it detected itself.
+    async fn close_with_error(&mut self, code: CloseCode, failure: &Failure) {
         let text = failure.to_string();
         if code == CloseCode::Unsupported {
             let _ = Pin::new(&mut self.socket).start_send(Frame::close(code, text));
         }
-        outbox::last_words(&mut self.socket).await;
+        outbox::flush_after_error(&mut self.socket).await;
     }
 }
 
-fn take(frame: Frame) -> Option<Step> {
+fn handle_frame(frame: Frame) -> Option<Step> {
     match frame.opcode() {
         OpCode::Binary => Some(Step::Received(frame.into_payload())),
         // Ambiguity 18, `C13`.
@@ -258,7 +258,7 @@ fn take(frame: Frame) -> Option<Step> {
             let failure = Failure::Protocol(
                 "the server sent a text message; OpAMP requires binary messages".to_owned(),
             );
-            Some(Step::Refuse(CloseCode::Unsupported, failure))
+            Some(Step::Violation(CloseCode::Unsupported, failure))
         }
         OpCode::Close => {
             let code = frame.close_code().map(u16::from);
@@ -266,7 +266,7 @@ fn take(frame: Frame) -> Option<Step> {
             let reason = reason.chars().filter(|c| !c.is_control()).take(120).collect();
             Some(Step::PeerClosed(Failure::Closed { code, reason }))
         }
-        // Pings are answered by the library; whatever comes shows that the peer is there.
+        // The library answers pings. Any frame shows that the peer is alive.
         OpCode::Ping | OpCode::Pong | OpCode::Continuation => None,
     }
 }

@@ -1,13 +1,12 @@
-//! The agent's side of OpAMP as a machine that never waits. It opens no socket, reads no clock and knows no
-//! file: whoever drives it carries bytes, time and storage (`opamp-client` does).
+//! The agent side of OpAMP as a sans-I/O state machine. It uses no sockets, clocks or files; its driver (such as
+//! `opamp-client`) supplies bytes, time and storage.
 //!
-//! Contract: call [`AgentSession::handle`] for everything that happens, then carry out what
-//! [`AgentSession::poll_output`] gives **in that order**, and come back with [`Input::Timer`] no later than
-//! [`AgentSession::poll_timeout`].
+//! Call [`AgentSession::handle`] for every input, execute the outputs of [`AgentSession::poll_output`] **in order**,
+//! and deliver [`Input::Timer`] no later than [`AgentSession::poll_timeout`].
 //!
-//! Where next: [`input`](Input) and [`output`](Output) are the two vocabularies; `link.rs` is the connection's
-//! life, `inbox.rs` reads what the server sends, `compose.rs` writes what we send, `parts.rs` holds the status.
-//! [`Action`] and [`Command`] add connection settings, certificates, packages and custom messages.
+//! [`Input`] and [`Output`] define the interface. `link.rs` holds the connection lifecycle, `inbox.rs` handles server
+//! messages, `compose.rs` encodes agent messages and `parts.rs` holds the status. [`Action`] and [`Command`] add
+//! connection settings, certificates, packages and custom messages.
 
 mod action;
 mod backoff;
@@ -46,39 +45,39 @@ use crate::moment::Moment;
 use crate::raw::PartSet;
 use crate::uid::InstanceUid;
 use backoff::Backoff;
-use compose::Composed;
+use compose::EncodedMessage;
 use config::RemoteConfig;
 use link::Link;
 use parts::Parts;
 
-/// One agent's session with one server: from the start of the process to its end, over any number of
-/// connections or requests.
+/// An agent's session with one server. It lasts for the life of the process, across any number of connections or
+/// requests.
 #[derive(Debug)]
 pub struct AgentSession {
     transport: Transport,
     timing: Timing,
     identity: Identity,
     capabilities: Reported<AgentCapabilities>,
-    /// What the server said last; unspecified until its first answer.
+    /// The server's last reported capabilities; unspecified until its first response.
     server: ServerCapabilities,
     parts: Parts,
     config: RemoteConfig,
-    wanted: Wanted,
-    /// The number of the next message. It belongs to the process and is never reset (Ambiguity 2).
+    resend: Resend,
+    /// Sequence number of the next message. It is per process and never reset (Ambiguity 2).
     sequence: u64,
-    /// What the server offered as heartbeat interval, in seconds; `None` until it offers one.
+    /// Heartbeat interval offered by the server, in seconds.
     offered_heartbeat: Option<u64>,
     link: Link,
     backoff: Backoff,
-    /// WebSocket: a message is on its way to the socket, so newer state waits and stays the latest.
+    /// WebSocket: a write is in progress, so newer state is held back and coalesced.
     writing: bool,
-    /// WebSocket: parts that went out after the server was last heard; a broken connection may have lost them.
+    /// WebSocket: parts sent since the last server message. A broken connection may have lost them.
     unconfirmed: PartSet,
-    /// Plain HTTP: the request without an answer, kept to be sent again byte for byte (RETX-1).
-    unanswered: Option<Composed>,
+    /// Plain HTTP: the unanswered request, kept for byte-identical retransmission (RETX-1).
+    unanswered: Option<EncodedMessage>,
     last_sent: Moment,
     stopping: Option<Moment>,
-    /// Nothing about this agent is in storage yet.
+    /// The agent's state has never been persisted.
     unsaved: bool,
     online: bool,
     outputs: VecDeque<Output>,
@@ -88,36 +87,36 @@ pub struct AgentSession {
     packages_enabled: bool,
 }
 
-/// Who we are.
+/// The agent's `instance_uid`.
 #[derive(Debug)]
 struct Identity {
     uid: InstanceUid,
-    /// The value before the server replaced it: answers to it may still be under way.
+    /// The value before the server replaced it. Responses addressed to it may still be in flight.
     previous: Option<InstanceUid>,
-    /// UID-10: the flag is set until the server has answered with a value of its own.
+    /// UID-10: the `RequestInstanceUid` flag, set until the server assigns a value.
     request: bool,
 }
 
-/// A value and whether the server has its present state.
+/// A value and whether it changed since it was last reported.
 #[derive(Debug)]
 struct Reported<T> {
     value: T,
     changed: bool,
 }
 
-/// What has to go out even though nothing changed.
+/// State that must be sent even though it has not changed.
 #[derive(Debug, Default)]
-struct Wanted {
+struct Resend {
     full: bool,
     components: bool,
-    /// With the next message, which this alone does not hurry.
+    /// Parts to include in the next message. They do not trigger one.
     repeat: PartSet,
 }
 
 impl AgentSession {
-    /// A session that has not started: nothing happens before [`Input::Start`].
+    /// Creates a session. Nothing happens until [`Input::Start`].
     ///
-    /// `seed` decides the jitter of the pauses between attempts.
+    /// `seed` seeds the backoff jitter.
     pub fn new(settings: Settings, seed: u64) -> Result<Self, InvalidSettings> {
         settings.timing.check()?;
         let Settings { transport, timing, instance_uid, request_instance_uid, capabilities, status, saved } =
@@ -139,7 +138,7 @@ impl AgentSession {
             server: ServerCapabilities::default(),
             parts,
             config,
-            wanted: Wanted { full: true, ..Wanted::default() },
+            resend: Resend { full: true, ..Resend::default() },
             sequence: 0,
             offered_heartbeat: None,
             link: Link::Off,
@@ -158,7 +157,7 @@ impl AgentSession {
         })
     }
 
-    /// Takes one thing that happened.
+    /// Processes one input.
     pub fn handle(&mut self, now: Moment, input: Input) {
         match input {
             Input::Start => self.start(now),
@@ -176,19 +175,18 @@ impl AgentSession {
         self.flush(now);
     }
 
-    /// The next thing to do. Carry outputs out in the order in which they come: "persist before send" is
-    /// exactly that order.
+    /// Returns the next output. Execute outputs in order: the order is what guarantees "persist before send".
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When [`Input::Timer`] is due next. `None`: nothing happens by time alone.
+    /// When the next [`Input::Timer`] is due, or `None` if no timer is pending.
     pub fn poll_timeout(&self) -> Option<Moment> {
         let link = match self.link {
             Link::Off | Link::Stopped => None,
             Link::Waiting { until } | Link::Connecting { until } | Link::Awaiting { until } => Some(until),
             Link::Closing { until, .. } => Some(until),
-            Link::Open { .. } => self.next_beat(),
+            Link::Open { .. } => self.next_heartbeat(),
         };
         match (link, self.stopping) {
             (Some(link), Some(stop)) if !matches!(self.link, Link::Stopped) => Some(link.min(stop)),
@@ -196,27 +194,27 @@ impl AgentSession {
         }
     }
 
-    /// The present instance_uid.
+    /// The current `instance_uid`.
     pub fn instance_uid(&self) -> InstanceUid {
         self.identity.uid
     }
 
-    /// What the server said it can do; unspecified until its first answer.
+    /// The server's capabilities; unspecified until its first response.
     pub fn server_capabilities(&self) -> ServerCapabilities {
         self.server
     }
 
-    /// Whether the server has answered on the present connection (WebSocket) or to the last request (HTTP).
+    /// Whether the server has responded on the current connection (WebSocket) or to the last request (HTTP).
     pub fn is_online(&self) -> bool {
         self.online
     }
 
-    /// What has to be in storage for the next start of the process.
+    /// The state to persist for the next process start.
     pub fn saved(&self) -> Saved {
         Saved { instance_uid: self.identity.uid, remote_config: self.config.saved() }
     }
 
-    /// The sub-message that the server has or is about to get, encoded. For tests and status pages.
+    /// The current encoded value of a sub-message, whether or not it has been sent. For tests and status pages.
     pub fn part(&self, part: crate::Part) -> Option<&Bytes> {
         self.parts.current(part)
     }

@@ -1,5 +1,4 @@
-//! Sets of capability bits. Bits that this version does not know are kept as they came and never set by us
-//! (CAP-1, INTEROP-6, INTEROP-7).
+//! Capability bit sets. Unknown bits are preserved as received, but never set by us (CAP-1, INTEROP-6, INTEROP-7).
 
 use std::fmt;
 
@@ -12,20 +11,20 @@ macro_rules! bit_set {
         pub struct $name(u64);
 
         impl $name {
-            /// Every bit that this version defines, in the order of their numbers.
+            /// All bits that this version defines, in numeric order.
             pub const KNOWN: &'static [wire::$bits] = &[$(wire::$bits::$bit),*];
 
-            /// The set as it travels, unknown bits included.
+            /// Creates a set from its wire value, including unknown bits.
             pub const fn from_bits(bits: u64) -> Self {
                 Self(bits)
             }
 
-            /// The set as it travels.
+            /// The wire value.
             pub const fn bits(self) -> u64 {
                 self.0
             }
 
-            /// Whether nothing is said (the enum's value 0).
+            /// Whether no bit is set (the enum's value 0).
             pub const fn is_unspecified(self) -> bool {
                 self.0 == 0
             }
@@ -83,7 +82,7 @@ macro_rules! bit_set {
 }
 
 bit_set!(
-    /// What an agent says it can do (CAP-2: an unset bit is "not supported").
+    /// The capabilities that an agent reports (CAP-2: an unset bit is "not supported").
     AgentCapabilities,
     AgentCapabilities,
     "AgentCapabilities_",
@@ -108,7 +107,7 @@ bit_set!(
 );
 
 bit_set!(
-    /// What a server says it can do (SCAP-2: an unset bit is "not supported").
+    /// The capabilities that a server reports (SCAP-2: an unset bit is "not supported").
     ServerCapabilities,
     ServerCapabilities,
     "ServerCapabilities_",

@@ -6,7 +6,7 @@ use prost::Message;
 /// Why a WebSocket message is malformed (WS-10).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// A message of no bytes has no header.
+    /// The message is empty, so it has no header.
     #[error("empty WebSocket message; expected a header")]
     Empty,
     /// The Varint ends before its last byte.
@@ -15,7 +15,7 @@ pub enum FrameError {
     /// WS-7: a Varint has at most 10 bytes.
     #[error("the header is longer than 10 bytes")]
     TooLong,
-    /// WS-9.
+    /// The header is not 0 (WS-9).
     #[error("invalid header {0}; expected 0")]
     NonZero(u64),
 }
@@ -23,7 +23,7 @@ pub enum FrameError {
 /// The header that this version writes (WS-8).
 const HEADER: u8 = 0;
 
-/// Puts a message into a WebSocket payload.
+/// Encodes a message as a WebSocket payload.
 pub fn encode(message: &impl Message) -> Bytes {
     let mut buffer = BytesMut::with_capacity(1 + message.encoded_len());
     buffer.put_u8(HEADER);
@@ -34,7 +34,7 @@ pub fn encode(message: &impl Message) -> Bytes {
 
 /// The `data` part of a WebSocket payload (WS-11).
 pub fn data(payload: &[u8]) -> Result<&[u8], FrameError> {
-    // Ten times out of ten the header is one byte.
+    // Fast path: in practice the header is always one byte.
     match payload {
         [] => Err(FrameError::Empty),
         [HEADER, data @ ..] => Ok(data),
@@ -42,7 +42,7 @@ pub fn data(payload: &[u8]) -> Result<&[u8], FrameError> {
     }
 }
 
-/// Any header of 1 to 10 bytes (WS-7); a long-winded zero is a zero.
+/// Parses a header of 1 to 10 bytes (WS-7). A non-minimal encoding of zero is accepted.
 fn long_header(payload: &[u8]) -> Result<&[u8], FrameError> {
     let mut value = 0u64;
     for (index, byte) in payload.iter().take(10).enumerate() {

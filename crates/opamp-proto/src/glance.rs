@@ -1,15 +1,15 @@
-//! Single fields of an encoded sub-message, for those who need no more of it: the rest is passed over, not decoded.
+//! Partial decoding: reads selected fields of an encoded sub-message and skips the rest.
 
 use prost::Message;
 
-/// The fields of ComponentHealth that are looked at.
+/// The subset of ComponentHealth that `healthy` decodes.
 #[derive(Message)]
 struct Health {
     #[prost(bool, tag = "1")]
     healthy: bool,
 }
 
-/// Whether a component says that it is healthy; `None` when the bytes are no ComponentHealth.
+/// The `healthy` field of an encoded ComponentHealth; `None` if it is malformed.
 pub fn healthy(health: &[u8]) -> Option<bool> {
     Health::decode(health).ok().map(|health| health.healthy)
 }
@@ -63,7 +63,7 @@ mod tests {
     use crate::wire::ComponentHealth;
 
     #[test]
-    fn what_is_looked_at_is_what_is_there() {
+    fn healthy_matches_the_encoded_field() {
         for is_healthy in [true, false] {
             let inner = ComponentHealth { healthy: !is_healthy, ..ComponentHealth::default() };
             let health = ComponentHealth {

@@ -1,12 +1,11 @@
-//! Hashes that stay the same for the same content, whatever order it was put in (`C24`) and whichever process
-//! computes them.
+//! Deterministic content hashes, independent of insertion order (`C24`) and of the process that computes them.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use crate::wire::AgentConfigMap;
 
-/// A SHA-256.
+/// A SHA-256 digest.
 pub type Sha256Bytes = [u8; 32];
 
 /// SHA-256 of some bytes.
@@ -18,8 +17,8 @@ pub fn sha256(bytes: &[u8]) -> Sha256Bytes {
     Sha256::digest(bytes).into()
 }
 
-/// The `config_hash` of a configuration (CFG-21): SHA-256 over its files in the order of their names, each
-/// part preceded by its length, so that no two different maps run together.
+/// The `config_hash` of a configuration (CFG-21): SHA-256 over its files in name order. Each field is length-prefixed,
+/// so different maps never produce the same input.
 pub fn config_hash(config: &AgentConfigMap) -> Bytes {
     let mut hasher = Sha256::new();
     let mut part = |bytes: &[u8]| {

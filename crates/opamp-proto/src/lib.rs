@@ -1,9 +1,8 @@
-//! OpAMP 0.20.0 without I/O: the messages as they travel, and both sides of the protocol as machines
-//! that never wait. Knows nothing of sockets, clocks, files or of Muster; `opamp-client` and `opamp-server`
-//! carry the bytes and the time.
+//! Sans-I/O OpAMP 0.20.0: the wire messages, and state machines for both sides of the protocol. It has no dependency on
+//! sockets, clocks, files or Muster; `opamp-client` and `opamp-server` supply I/O and time.
 //!
-//! Reading order: [`wire`] (messages), [`raw`] (the server's fast way to read one), [`frame`] and [`limits`],
-//! the small types [`uid`], [`capabilities`], [`hash`], [`moment`]; then the sessions [`agent`] and [`server`].
+//! Reading order: [`wire`] (messages), [`raw`] (the server's fast decoder), [`frame`] and [`limits`], the small types
+//! [`uid`], [`capabilities`], [`hash`], [`moment`]; then the sessions [`agent`] and [`server`].
 
 pub mod agent;
 pub mod capabilities;

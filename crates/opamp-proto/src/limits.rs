@@ -1,20 +1,20 @@
-//! How much either side reads before it refuses.
+//! Message size limits for both sides.
 
-/// Largest message that is read unless the caller says otherwise, in bytes after decompression.
+/// Default maximum message size, in bytes after decompression.
 pub const DEFAULT_MAX_MESSAGE: usize = 16 * 1024 * 1024;
 
 /// Largest message limit that can be set, in bytes: the default of later versions of the specification.
 pub const MAX_MESSAGE_CEILING: usize = 64 * 1024 * 1024;
 
-/// The most files that an effective configuration may have: an empty one takes some twenty times its bytes once it is
-/// decoded, and real configurations have a few.
+/// Maximum number of files in an effective configuration. An empty file takes about twenty times its encoded size once
+/// decoded, and real configurations have only a few.
 pub const MAX_CONFIG_FILES: usize = 1024;
 
-/// A message limit that lies within what the protocol allows for.
+/// A validated message size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MessageLimit(usize);
 
-/// Why a limit cannot be set.
+/// The limit is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a message limit of {0} bytes is outside 1 to {MAX_MESSAGE_CEILING}")]
 pub struct InvalidLimit(pub usize);

@@ -1,4 +1,4 @@
-//! Time as the machines see it: it comes in as an argument, counts milliseconds and has no origin of its own.
+//! Time for the state machines: passed in as an argument, in milliseconds from an arbitrary origin.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct Moment(pub u64);
 
 impl Moment {
-    /// How long ago `earlier` was; zero when it lies ahead.
+    /// Time elapsed since `earlier`; zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }

@@ -1,7 +1,7 @@
-//! An AgentToServer as it came: numbers are read, sub-messages stay encoded.
+//! A partially decoded AgentToServer: scalar fields are read, sub-messages stay encoded.
 //!
-//! A server compares most sub-messages with what it has, and stores or relays the rest; both work on bytes.
-//! Nothing is copied, and fields that this version does not know survive inside each part (INTEROP-4).
+//! A server compares most sub-messages with their previous value, and stores or relays the rest; both work on bytes.
+//! Nothing is copied, and unknown fields inside each part are preserved (INTEROP-4).
 
 mod files;
 mod shape;
@@ -63,7 +63,7 @@ impl Part {
         }
     }
 
-    /// The shape of the parts that come often.
+    /// The schema for fast validation of frequently sent parts.
     const fn shape(self) -> Option<&'static shape::Shape> {
         Some(match self {
             Self::Description => &shape::DESCRIPTION,
@@ -75,7 +75,7 @@ impl Part {
         })
     }
 
-    const fn of_field(number: u32) -> Option<Self> {
+    const fn from_field_number(number: u32) -> Option<Self> {
         Some(match number {
             3 => Self::Description,
             5 => Self::Health,
@@ -89,8 +89,9 @@ impl Part {
         })
     }
 
-    /// The most bytes that are taken. A message of tiny elements takes some 60 times its size once it is decoded, and
-    /// none of these parts is long in earnest. An effective configuration is, but has few files: those are counted.
+    /// Maximum accepted size in bytes. A message of tiny elements takes about 60 times its size once decoded, and none
+    /// of these parts is large in practice. An effective configuration can be, so its number of files is limited
+    /// instead.
     pub const fn max_bytes(self) -> Option<usize> {
         match self {
             Self::Description
@@ -104,7 +105,7 @@ impl Part {
 
     /// Whether the bytes are a message of this part's type.
     fn check(self, bytes: &[u8]) -> Result<(), prost::DecodeError> {
-        if self.shape().is_some_and(|shape| shape::fits(shape, bytes)) {
+        if self.shape().is_some_and(|shape| shape::is_valid(shape, bytes)) {
             return Ok(());
         }
         match self {
@@ -172,24 +173,24 @@ impl FromIterator<Part> for PartSet {
     }
 }
 
-/// Why bytes are no AgentToServer.
+/// An error decoding an AgentToServer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RawError {
-    /// The outer message is broken.
+    /// The outer message is malformed.
     #[error("AgentToServer is malformed: {0}")]
     Message(String),
-    /// A sub-message is broken.
+    /// A sub-message is malformed.
     #[error("{field} is malformed: {reason}")]
     Field {
         /// Its name in AgentToServer.
         field: &'static str,
-        /// What the decoder says, cut to a line.
+        /// The decoder's error, truncated to one line.
         reason: String,
     },
 }
 
-/// A decoder's text can spell out a path of a hundred levels; a line is enough for a log or an answer.
-fn line(error: &prost::DecodeError) -> String {
+/// Truncates a decoder error for logs and responses. It can contain a field path a hundred levels deep.
+fn truncate_error(error: &prost::DecodeError) -> String {
     let text = error.to_string();
     match text.char_indices().nth(160) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -197,8 +198,8 @@ fn line(error: &prost::DecodeError) -> String {
     }
 }
 
-fn broken(error: &prost::DecodeError) -> RawError {
-    RawError::Message(line(error))
+fn malformed(error: &prost::DecodeError) -> RawError {
+    RawError::Message(truncate_error(error))
 }
 
 /// An AgentToServer whose sub-messages are still encoded.
@@ -222,20 +223,20 @@ pub struct RawAgentToServer<'a> {
 }
 
 impl<'a> RawAgentToServer<'a> {
-    /// Reads the outer message. Sub-messages are only cut out: see [`Self::check`].
+    /// Decodes the outer message. Sub-messages are sliced but not validated; see [`Self::check`].
     pub fn decode(bytes: &'a [u8]) -> Result<Self, RawError> {
         let mut message = Self::default();
         let mut rest = bytes;
         while !rest.is_empty() {
-            let (number, wire_type) = decode_key(&mut rest).map_err(|e| broken(&e))?;
+            let (number, wire_type) = decode_key(&mut rest).map_err(|e| malformed(&e))?;
             match wire_type {
                 WireType::Varint => {
-                    let value = decode_varint(&mut rest).map_err(|e| broken(&e))?;
-                    message.take_number(number, value)?;
+                    let value = decode_varint(&mut rest).map_err(|e| malformed(&e))?;
+                    message.set_varint_field(number, value)?;
                 }
                 WireType::LengthDelimited => {
-                    let field = take(&mut rest)?;
-                    message.take_bytes(number, field)?;
+                    let field = take_length_delimited(&mut rest)?;
+                    message.set_bytes_field(number, field)?;
                 }
                 _ => skip(number, wire_type, &mut rest)?,
             }
@@ -243,7 +244,7 @@ impl<'a> RawAgentToServer<'a> {
         Ok(message)
     }
 
-    fn take_number(&mut self, number: u32, value: u64) -> Result<(), RawError> {
+    fn set_varint_field(&mut self, number: u32, value: u64) -> Result<(), RawError> {
         match number {
             2 => self.sequence_num = value,
             4 => self.capabilities = value,
@@ -256,7 +257,7 @@ impl<'a> RawAgentToServer<'a> {
         Ok(())
     }
 
-    fn take_bytes(&mut self, number: u32, field: &'a [u8]) -> Result<(), RawError> {
+    fn set_bytes_field(&mut self, number: u32, field: &'a [u8]) -> Result<(), RawError> {
         match number {
             1 => self.instance_uid = field,
             9 => self.agent_disconnect = true,
@@ -264,7 +265,7 @@ impl<'a> RawAgentToServer<'a> {
             13 => merge(&mut self.custom_message, field),
             2 | 4 | 10 => return Err(RawError::Message(format!("field {number} must be numeric"))),
             _ => {
-                if let Some(part) = Part::of_field(number) {
+                if let Some(part) = Part::from_field_number(number) {
                     merge(&mut self.parts[part as usize], field);
                 }
             }
@@ -282,7 +283,7 @@ impl<'a> RawAgentToServer<'a> {
         Part::ALL.into_iter().filter(|part| self.parts[*part as usize].is_some()).collect()
     }
 
-    /// Whether nothing but instance_uid is set: a poll by the letter (HTTP-6).
+    /// Whether only `instance_uid` is set, as in a poll that follows the specification literally (HTTP-6).
     pub fn is_bare(&self) -> bool {
         self.sequence_num == 0
             && self.capabilities == 0
@@ -293,18 +294,18 @@ impl<'a> RawAgentToServer<'a> {
             && self.present().is_empty()
     }
 
-    /// Whether a sub-message is well formed and within the limits. Done only for parts that changed, since what was
-    /// stored was checked.
+    /// Checks that a sub-message is well formed and within the limits. Only changed parts need this, since stored ones
+    /// were already checked.
     pub fn check(&self, part: Part) -> Result<(), RawError> {
         let Some(bytes) = self.part(part) else { return Ok(()) };
-        let refuse = |reason| Err(RawError::Field { field: part.field(), reason });
+        let reject = |reason| Err(RawError::Field { field: part.field(), reason });
         if let Some(max) = part.max_bytes().filter(|max| bytes.len() > *max) {
-            return refuse(format!("it has {} bytes; the limit is {max}", bytes.len()));
+            return reject(format!("it has {} bytes; the limit is {max}", bytes.len()));
         }
-        if part == Part::EffectiveConfig && files::are_more_than(MAX_CONFIG_FILES, bytes) {
-            return refuse(format!("it has more than {MAX_CONFIG_FILES} files"));
+        if part == Part::EffectiveConfig && files::count_exceeds(MAX_CONFIG_FILES, bytes) {
+            return reject(format!("it has more than {MAX_CONFIG_FILES} files"));
         }
-        part.check(bytes).or_else(|error| refuse(line(&error)))
+        part.check(bytes).or_else(|error| reject(truncate_error(&error)))
     }
 }
 
@@ -316,8 +317,8 @@ fn merge<'a>(slot: &mut Option<Cow<'a, [u8]>>, field: &'a [u8]) {
     }
 }
 
-fn take<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], RawError> {
-    let length = decode_varint(rest).map_err(|e| broken(&e))?;
+fn take_length_delimited<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], RawError> {
+    let length = decode_varint(rest).map_err(|e| malformed(&e))?;
     let length = usize::try_from(length).ok().filter(|length| *length <= rest.len());
     let length = length.ok_or_else(|| RawError::Message("a field is longer than the message".to_owned()))?;
     let (field, after) = rest.split_at(length);
@@ -330,5 +331,5 @@ fn skip(number: u32, wire_type: WireType, rest: &mut &[u8]) -> Result<(), RawErr
         return Err(RawError::Message(format!("field {number} has the wrong type")));
     }
     let context = prost::encoding::DecodeContext::default();
-    prost::encoding::skip_field(wire_type, number, rest, context).map_err(|e| broken(&e))
+    prost::encoding::skip_field(wire_type, number, rest, context).map_err(|e| malformed(&e))
 }

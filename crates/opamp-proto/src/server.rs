@@ -1,12 +1,11 @@
-//! The server's side of the protocol, one [`ServerSession`] for each instance_uid.
+//! The server side of the protocol, with one [`ServerSession`] per `instance_uid`.
 //!
-//! A session is told what arrives and what the operator wants; it says what changed, what to answer and when
-//! it wants to be woken. It knows one agent only: finding the session of an instance_uid, admission, and
-//! telling a duplicate instance_uid from a reconnect is the work of `opamp-server`.
+//! A session takes incoming messages and the operator's desired state, and returns changes, replies and its next
+//! deadline. It handles a single agent: session lookup, admission, and distinguishing a duplicate `instance_uid` from a
+//! reconnect are left to `opamp-server`.
 //!
-//! Reading order: [`session`], then what it is made of: [`sequence`] (gaps), [`offer`] (what is offered and
-//! how often), [`kept`] (what is remembered of each part),
-//! [`answer`] (what is sent).
+//! Reading order: [`session`], then its components: [`sequence`] (gap detection), [`offer`] (offers and retries),
+//! [`kept`] (cached sub-messages) and [`answer`] (response encoding).
 
 pub mod answer;
 mod connection_offer;

@@ -1,4 +1,4 @@
-//! The identity of an agent: 16 bytes (UID-7). Any 16 bytes are accepted; what we make is a UUID version 7.
+//! An agent's identity: 16 bytes (UID-7). Any 16 bytes that are not all zero are accepted; generated values are UUIDv7.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,22 +9,22 @@ use bytes::Bytes;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct InstanceUid([u8; 16]);
 
-/// Why bytes or text are no instance_uid.
+/// An invalid `instance_uid`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidUid {
-    /// UID-7.
+    /// The length is not 16 bytes (UID-7).
     #[error("instance_uid has {0} bytes; expected 16")]
     Length(usize),
-    /// All bytes are zero: no agent can be told by it.
+    /// All bytes are zero, which cannot identify an agent.
     #[error("instance_uid is all zero")]
     Zero,
-    /// Text that is no UUID.
+    /// The text is not a valid UUID.
     #[error("invalid UUID {0:?}")]
     Text(String),
 }
 
 impl InstanceUid {
-    /// Takes 16 bytes that are not all zero.
+    /// Parses 16 bytes that are not all zero.
     pub fn try_from_slice(bytes: &[u8]) -> Result<Self, InvalidUid> {
         let array: [u8; 16] = bytes.try_into().map_err(|_| InvalidUid::Length(bytes.len()))?;
         if array == [0; 16] {

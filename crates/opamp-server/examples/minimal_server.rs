@@ -1,4 +1,4 @@
-//! An OpAMP server that lets in whoever knows a token, prints what agents report and offers each a configuration.
+//! A minimal OpAMP server that authenticates agents with a token, prints their reports and offers each a configuration.
 #![allow(clippy::print_stdout, reason = "it is a program for a terminal")]
 use opamp_server::opamp_proto::{Part, server::ConfigOffer, wire};
 use opamp_server::*;
@@ -30,8 +30,8 @@ impl Handler for Fleet {
         println!("{} reports {:?}, healthy: {health:?}", agent.instance_uid(), report.changed());
     }
 
-    fn disconnected(&self, agent: &Arc<Agent<Self>>, why: Disconnect) {
-        println!("{} is gone: {why:?}", agent.instance_uid());
+    fn disconnected(&self, agent: &Arc<Agent<Self>>, reason: Disconnect) {
+        println!("{} is gone: {reason:?}", agent.instance_uid());
     }
 }
 

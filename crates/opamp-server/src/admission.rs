@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crate::traffic::Count;
 
-/// The range of retry hints in milliseconds, wide enough to spread a storm.
+/// Range of retry hints in milliseconds, wide enough to spread out a reconnect storm.
 const RETRY_BUSY: (u32, u32) = (2_000, 12_000);
-/// The same during a drain, when another server can take the agent at once.
+/// Range of retry hints during a drain, when another server can take the agent immediately.
 const RETRY_DRAINING: (u32, u32) = (500, 3_000);
 
 /// A server's admission control.
@@ -46,7 +46,7 @@ impl Admission {
         self.pending.load(Relaxed)
     }
 
-    /// How many upgrades and first reports were turned away by the limit or a drain.
+    /// Returns how many upgrades and first reports were rejected by the limit or a drain.
     pub fn shed(&self) -> u64 {
         self.shed.get()
     }
@@ -60,26 +60,26 @@ impl Admission {
         self.draining.store(true, Relaxed);
     }
 
-    /// Starts an admission, or says when to retry.
+    /// Starts an admission, or returns the retry delay.
     pub(crate) fn enter(&self) -> Result<Permit<'_>, Duration> {
         let others = self.pending.fetch_add(1, Relaxed);
         let permit = Permit(self);
         self.check_with(others).map(|()| permit)
     }
 
-    /// Whether an admission could start, or when to retry.
+    /// Checks whether an admission could start. The error is the retry delay.
     pub(crate) fn check(&self) -> Result<(), Duration> {
         self.check_with(self.pending())
     }
 
     fn check_with(&self, pending: usize) -> Result<(), Duration> {
-        let (least, most) = match self.is_draining() {
+        let (min, max) = match self.is_draining() {
             true => RETRY_DRAINING,
             false if pending >= self.limit.load(Relaxed) => RETRY_BUSY,
             false => return Ok(()),
         };
         self.shed.add(1);
-        let jitter = getrandom::u32().unwrap_or_default() % (most - least);
-        Err(Duration::from_millis((least + jitter).into()))
+        let jitter = getrandom::u32().unwrap_or_default() % (max - min);
+        Err(Duration::from_millis((min + jitter).into()))
     }
 }

@@ -1,4 +1,4 @@
-//! A live agent: its session, the connection that carries it, and what the application keeps with it.
+//! A live agent: its session, its connection and its application data.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use crate::clock::Clock;
 use crate::handler::Handler;
 use crate::outbox::Outbox;
 
-/// Where a connection came from.
+/// The remote end of a connection.
 #[derive(Debug, Clone, Default)]
 pub struct Peer {
-    /// The address, as the application sees it: behind a trusted proxy that of the client.
+    /// The peer address. Behind a trusted proxy, this is the client's address.
     pub address: Option<SocketAddr>,
     /// The client certificate (DER) that TLS verified, if there was one.
     pub certificate: Option<Arc<[u8]>>,
@@ -27,13 +27,13 @@ pub struct Peer {
 pub enum CloseReason {
     /// 1001: the server is going away.
     GoingAway,
-    /// 1008: the credential is no longer good (REVOKE-2), or is not good for this agent.
+    /// 1008: the credential is no longer valid (REVOKE-2), or is not valid for this agent.
     Policy,
     /// 1003: something other than a binary message (WS-2).
     NotBinary,
     /// 1009: a message over the limit.
     TooBig,
-    /// 1013: too much to do (THROTTLE-1).
+    /// 1013: the server is overloaded (THROTTLE-1).
     Busy,
     /// 1008: another connection of the same agent took over (DUP-3).
     Replaced,
@@ -42,29 +42,29 @@ pub enum CloseReason {
 /// Why an agent's session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disconnect {
-    /// It said so (CLOSE-1).
+    /// The agent sent `agent_disconnect` (CLOSE-1).
     Goodbye,
-    /// The peer closed the connection in an orderly way.
+    /// The peer closed the connection cleanly.
     Closed,
-    /// The connection broke.
+    /// The connection failed.
     Broken,
-    /// Nothing was heard for too long.
+    /// The agent was silent for too long.
     Silent,
     /// The server closed it.
     Server(CloseReason),
-    /// It goes on under another instance_uid.
+    /// The agent continues under another instance_uid.
     Renamed(InstanceUid),
-    /// It is connected elsewhere now.
+    /// The agent reconnected on another connection.
     Moved,
 }
 
-/// The session and the connection that carries it.
+/// An agent's session and its connection.
 #[derive(Debug)]
 pub(crate) struct Live {
     pub(crate) session: ServerSession,
     /// `None` for an agent that polls.
     pub(crate) outbox: Option<Arc<Outbox>>,
-    /// Whether the session ended; nothing is told about it after that.
+    /// Whether the session ended. The handler gets no further calls for it.
     pub(crate) ended: bool,
 }
 
@@ -75,7 +75,7 @@ pub struct Agent<H: Handler> {
     peer: Arc<Peer>,
     clock: Clock,
     poller: bool,
-    heard: AtomicU64,
+    last_seen: AtomicU64,
     live: Mutex<Live>,
     data: H::Data,
 }
@@ -86,7 +86,7 @@ impl<H: Handler> std::fmt::Debug for Agent<H> {
     }
 }
 
-/// What a new agent is made of.
+/// Parameters for `Agent::new`.
 pub(crate) struct NewAgent<H: Handler> {
     pub(crate) uid: InstanceUid,
     pub(crate) transport: Transport,
@@ -105,7 +105,7 @@ impl<H: Handler> Agent<H> {
             peer: new.peer,
             clock: new.clock,
             poller: new.outbox.is_none(),
-            heard: AtomicU64::new(new.clock.now().0),
+            last_seen: AtomicU64::new(new.clock.now().0),
             live: Mutex::new(Live { session, outbox: new.outbox, ended: false }),
             data: H::Data::default(),
         }
@@ -116,22 +116,22 @@ impl<H: Handler> Agent<H> {
         self.uid
     }
 
-    /// Who the agent's connection is.
+    /// Returns the authenticated principal of the agent's connection.
     pub const fn principal(&self) -> &H::Principal {
         &self.principal
     }
 
-    /// Where the agent's connection came from.
+    /// Returns the remote end of the agent's connection.
     pub fn peer(&self) -> &Peer {
         &self.peer
     }
 
-    /// What the application keeps with it.
+    /// Returns the application's data for this agent.
     pub const fn data(&self) -> &H::Data {
         &self.data
     }
 
-    /// Reads the session. Keep it short: the connection waits meanwhile.
+    /// Runs `read` with the session locked. Keep it short, since it blocks the connection.
     pub fn read<R>(&self, read: impl FnOnce(&ServerSession) -> R) -> R {
         read(&self.lock().session)
     }
@@ -141,18 +141,18 @@ impl<H: Handler> Agent<H> {
         self.read(ServerSession::transport)
     }
 
-    /// Whether the session goes on.
+    /// Whether the session is still active.
     pub fn is_live(&self) -> bool {
         !self.lock().ended
     }
 
-    /// When the agent was heard last.
+    /// Returns when the server last heard from the agent.
     pub fn last_heard(&self) -> SystemTime {
-        self.clock.wall(Moment(self.heard.load(Ordering::Relaxed)))
+        self.clock.wall(Moment(self.last_seen.load(Ordering::Relaxed)))
     }
 
-    /// Says what the agent is to run; `None` offers nothing more. A WebSocket is told at once, a polling agent
-    /// with its next answer, and only if its capabilities allow (CFG-3).
+    /// Sets the remote configuration to offer, or withdraws it with `None`. It is sent immediately over WebSocket, or
+    /// with the next response to a polling agent, and only if the agent's capabilities allow (CFG-3).
     pub fn offer_config(&self, offer: Option<Arc<ConfigOffer>>) {
         self.update(|live| live.session.offer_config(offer));
     }
@@ -219,8 +219,8 @@ impl<H: Handler> Agent<H> {
         result
     }
 
-    /// Ends the connection that carries the agent, and with it every agent on it. An agent that polls has no
-    /// connection: its next request is authenticated anew, and [`crate::Server::end`] ends its session.
+    /// Closes the agent's connection, ending all sessions on it. A polling agent has no connection: its next request is
+    /// authenticated again, and `Server::end` ends its session.
     pub fn close(&self, reason: CloseReason) {
         if let Some(outbox) = &self.lock().outbox {
             outbox.close(reason);
@@ -228,11 +228,11 @@ impl<H: Handler> Agent<H> {
     }
 
     /// The runtime that serves its connection, if it has one and is live.
-    pub(crate) fn home(&self) -> Option<Handle> {
-        self.lock().outbox.as_ref().map(|outbox| outbox.home().clone())
+    pub(crate) fn runtime(&self) -> Option<Handle> {
+        self.lock().outbox.as_ref().map(|outbox| outbox.runtime().clone())
     }
 
-    /// Whether it has no connection of its own.
+    /// Whether it polls over HTTP.
     pub(crate) const fn is_poller(&self) -> bool {
         self.poller
     }
@@ -241,11 +241,11 @@ impl<H: Handler> Agent<H> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn hear(&self, now: Moment) {
-        self.heard.store(now.0, Ordering::Relaxed);
+    pub(crate) fn touch(&self, now: Moment) {
+        self.last_seen.store(now.0, Ordering::Relaxed);
     }
 
-    pub(crate) fn heard(&self) -> Moment {
-        Moment(self.heard.load(Ordering::Relaxed))
+    pub(crate) fn last_seen(&self) -> Moment {
+        Moment(self.last_seen.load(Ordering::Relaxed))
     }
 }

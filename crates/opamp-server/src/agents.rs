@@ -8,20 +8,20 @@ use opamp_proto::InstanceUid;
 use crate::agent::Agent;
 use crate::handler::Handler;
 
-/// Enough shards that cores rarely meet.
+/// Enough shards to make lock contention rare.
 const SHARDS: usize = 64;
 
-/// How many promised instance_uids are remembered. Who does not use one soon gets another.
-const PROMISES: usize = 4096;
+/// Maximum number of pending instance_uid assignments. An agent that does not use its new one soon gets another.
+const MAX_PENDING_UIDS: usize = 4096;
 
 type Shard<H> = RwLock<HashMap<InstanceUid, Arc<Agent<H>>>>;
 
 /// The live agents.
 pub struct Agents<H: Handler> {
     shards: Box<[Shard<H>]>,
-    /// New instance_uids that agents were told to take, with the old one (Ambiguity: the same value again while
-    /// the old one still arrives).
-    promises: Mutex<HashMap<InstanceUid, InstanceUid>>,
+    /// Newly assigned instance_uids, by the old one. The specification is ambiguous here: the same new value is
+    /// repeated for as long as the old one arrives.
+    pending_uids: Mutex<HashMap<InstanceUid, InstanceUid>>,
 }
 
 impl<H: Handler> std::fmt::Debug for Agents<H> {
@@ -32,7 +32,7 @@ impl<H: Handler> std::fmt::Debug for Agents<H> {
 
 impl<H: Handler> Agents<H> {
     pub(crate) fn new() -> Self {
-        Self { shards: (0..SHARDS).map(|_| RwLock::default()).collect(), promises: Mutex::default() }
+        Self { shards: (0..SHARDS).map(|_| RwLock::default()).collect(), pending_uids: Mutex::default() }
     }
 
     fn shard(&self, uid: InstanceUid) -> &Shard<H> {
@@ -55,7 +55,7 @@ impl<H: Handler> Agents<H> {
         self.len() == 0
     }
 
-    /// Calls `visit` for each live agent; agents that come or go meanwhile may be missed. A shard is locked only
+    /// Calls `visit` for each live agent. Agents added or removed concurrently may be missed. A shard is locked only
     /// while its list is copied.
     pub fn for_each(&self, mut visit: impl FnMut(&Arc<Agent<H>>)) {
         for shard in &self.shards {
@@ -65,13 +65,13 @@ impl<H: Handler> Agents<H> {
         }
     }
 
-    /// Puts an agent in; the one that was there before, if any, comes back.
+    /// Inserts an agent and returns the one that it replaces.
     pub(crate) fn insert(&self, agent: Arc<Agent<H>>) -> Option<Arc<Agent<H>>> {
         let uid = agent.instance_uid();
         self.shard(uid).write().unwrap_or_else(PoisonError::into_inner).insert(uid, agent)
     }
 
-    /// Takes this very agent out, not another that has its instance_uid now.
+    /// Removes this agent, but not another that has since taken its instance_uid.
     pub(crate) fn remove(&self, agent: &Arc<Agent<H>>) {
         let uid = agent.instance_uid();
         let mut shard = self.shard(uid).write().unwrap_or_else(PoisonError::into_inner);
@@ -80,23 +80,23 @@ impl<H: Handler> Agents<H> {
         }
     }
 
-    /// An instance_uid is used for the first time: who was told to take it?
-    pub(crate) fn fulfil(&self, new: InstanceUid) -> Option<InstanceUid> {
-        let mut promises = self.promises.lock().unwrap_or_else(PoisonError::into_inner);
-        let old = promises.iter().find(|(_, promised)| **promised == new).map(|(old, _)| *old)?;
-        promises.remove(&old);
+    /// Completes the assignment of `new` on its first use. Returns the old instance_uid.
+    pub(crate) fn complete_rename(&self, new: InstanceUid) -> Option<InstanceUid> {
+        let mut pending = self.pending_uids.lock().unwrap_or_else(PoisonError::into_inner);
+        let old = pending.iter().find(|(_, assigned)| **assigned == new).map(|(old, _)| *old)?;
+        pending.remove(&old);
         Some(old)
     }
 
-    /// The instance_uid that the holder of `old` is to take; the same one each time.
-    pub(crate) fn promise(&self, old: InstanceUid, fresh: impl FnOnce() -> InstanceUid) -> InstanceUid {
-        let mut promises = self.promises.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(new) = promises.get(&old) {
+    /// Returns the new instance_uid for the holder of `old`. Repeated calls return the same value.
+    pub(crate) fn assign_uid(&self, old: InstanceUid, fresh: impl FnOnce() -> InstanceUid) -> InstanceUid {
+        let mut pending = self.pending_uids.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(new) = pending.get(&old) {
             return *new;
         }
-        if promises.len() >= PROMISES {
-            promises.clear();
+        if pending.len() >= MAX_PENDING_UIDS {
+            pending.clear();
         }
-        *promises.entry(old).or_insert_with(fresh)
+        *pending.entry(old).or_insert_with(fresh)
     }
 }

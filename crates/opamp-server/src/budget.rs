@@ -1,43 +1,45 @@
-//! A bound on the bytes that all connections together may hold while receiving and decoding. Messages up to
-//! [`FREE`] are not counted: they are most of the traffic and bounded by the number of connections.
+//! A limit on the bytes that all connections together may buffer while receiving and decoding. Messages up to
+//! `UNMETERED_BYTES` are not counted: they are most of the traffic, and are bounded by the number of connections.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What one message may hold without being counted, in bytes.
-pub(crate) const FREE: usize = 64 * 1024;
+/// Bytes per message that do not count against the budget.
+pub(crate) const UNMETERED_BYTES: usize = 64 * 1024;
 
-/// The bound and what is taken of it.
+/// The shared memory budget.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    left: AtomicUsize,
+    remaining: AtomicUsize,
 }
 
 impl Budget {
     pub(crate) fn new(bytes: usize) -> Arc<Self> {
-        Arc::new(Self { left: AtomicUsize::new(bytes) })
+        Arc::new(Self { remaining: AtomicUsize::new(bytes) })
     }
 
     fn take(&self, bytes: usize) -> bool {
-        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(bytes)).is_ok()
+        self.remaining
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| remaining.checked_sub(bytes))
+            .is_ok()
     }
 }
 
-/// What one message holds; given back when dropped.
+/// One message's share of the budget, released on drop.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct Reservation {
     budget: Arc<Budget>,
     bytes: usize,
 }
 
-impl Held {
-    pub(crate) const fn nothing(budget: Arc<Budget>) -> Self {
+impl Reservation {
+    pub(crate) const fn empty(budget: Arc<Budget>) -> Self {
         Self { budget, bytes: 0 }
     }
 
-    /// Holds `total` bytes from now on, those up to [`FREE`] for nothing. Says whether there was room.
+    /// Grows the reservation to cover a message of `total` bytes. Returns `false` if the budget is exhausted.
     pub(crate) fn grow_to(&mut self, total: usize) -> bool {
-        let wanted = total.saturating_sub(FREE);
+        let wanted = total.saturating_sub(UNMETERED_BYTES);
         if wanted <= self.bytes {
             return true;
         }
@@ -48,16 +50,16 @@ impl Held {
         taken
     }
 
-    /// Gives everything back.
+    /// Returns all reserved bytes to the budget.
     pub(crate) fn release(&mut self) {
         if self.bytes > 0 {
-            self.budget.left.fetch_add(self.bytes, Ordering::Relaxed);
+            self.budget.remaining.fetch_add(self.bytes, Ordering::Relaxed);
             self.bytes = 0;
         }
     }
 }
 
-impl Drop for Held {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.release();
     }

@@ -1,5 +1,5 @@
-//! What sessions that ended leave to the next ones of their agents: how often a configuration was offered. Bounded and
-//! forgotten after an hour; a server that starts anew begins to count anew.
+//! Carries the number of times that a configuration was offered from an agent's ended session to its next one. Entries
+//! are bounded, expire after an hour and do not survive a restart.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -7,29 +7,29 @@ use std::sync::{Mutex, PoisonError};
 use opamp_proto::server::CarriedOffer;
 use opamp_proto::{InstanceUid, Moment};
 
-/// Agents that are remembered, about 100 bytes each. Beyond it the count of further ones begins anew.
-const MAX: usize = 16_384;
+/// Maximum number of entries, about 100 bytes each. Beyond it, further agents' counts restart.
+const MAX_ENTRIES: usize = 16_384;
 
-/// The offers that were not long ago.
+/// Recent offers of ended sessions.
 #[derive(Debug, Default)]
-pub(crate) struct Carried(Mutex<HashMap<InstanceUid, CarriedOffer>>);
+pub(crate) struct OfferHistory(Mutex<HashMap<InstanceUid, CarriedOffer>>);
 
-impl Carried {
-    /// A session ended.
+impl OfferHistory {
+    /// Stores the offer of a session that ended.
     pub(crate) fn put(&self, uid: InstanceUid, offer: CarriedOffer, now: Moment) {
         if offer.is_over(now) {
             return;
         }
-        let mut carried = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if carried.len() >= MAX {
-            carried.retain(|_, offer| !offer.is_over(now));
+        let mut offers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if offers.len() >= MAX_ENTRIES {
+            offers.retain(|_, offer| !offer.is_over(now));
         }
-        if carried.len() < MAX || carried.contains_key(&uid) {
-            carried.insert(uid, offer);
+        if offers.len() < MAX_ENTRIES || offers.contains_key(&uid) {
+            offers.insert(uid, offer);
         }
     }
 
-    /// A session begins. What is known stays known until the session ends, since it may not be admitted.
+    /// Returns the offer for a new session. The entry is kept, since the session may not be admitted.
     pub(crate) fn get(&self, uid: InstanceUid) -> Option<CarriedOffer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&uid).cloned()
     }

@@ -1,11 +1,11 @@
-//! The sessions' clock: milliseconds since the server was made.
+//! The session clock: milliseconds since the server was created.
 
 use std::time::SystemTime;
 
 use opamp_proto::Moment;
 use tokio::time::{Duration, Instant};
 
-/// One origin for everything in a server.
+/// A server's common time origin.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     origin: Instant,
@@ -25,7 +25,7 @@ impl Clock {
         self.origin + Duration::from_millis(moment.0)
     }
 
-    /// The time of day of a moment.
+    /// Converts a moment to wall-clock time.
     pub(crate) fn wall(&self, moment: Moment) -> SystemTime {
         self.wall + Duration::from_millis(moment.0)
     }

@@ -1,5 +1,5 @@
-//! One message: found its agent, processed by the session, told to the application, answered. The same for both
-//! transports; what differs is in `http` and `websocket`.
+//! Processes one message: finds its agent, updates the session, notifies the application and builds the reply. Shared
+//! by both transports. The transport-specific parts are in `http` and `websocket`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard};
@@ -16,38 +16,38 @@ use crate::requests::Requests;
 use crate::server::Shared;
 use crate::traffic::Flow;
 
-/// What carries messages: a WebSocket, or one plain request.
-pub(crate) struct Via<H: Handler> {
+/// A message channel: one WebSocket or one HTTP request.
+pub(crate) struct Channel<H: Handler> {
     pub(crate) shared: Arc<Shared<H>>,
     pub(crate) principal: H::Principal,
     pub(crate) peer: Arc<Peer>,
-    /// `None` for a plain request.
+    /// `None` for an HTTP request.
     pub(crate) outbox: Option<Arc<Outbox>>,
-    /// The agent that was heard first: nearly always the only one.
+    /// The first agent on the connection, and nearly always the only one.
     first: Option<Arc<Agent<H>>>,
     others: HashMap<InstanceUid, Arc<Agent<H>>>,
-    /// What the holder of an instance_uid that is another agent's was told to take instead.
+    /// Conflicting instance_uids seen on this channel, and the replacements assigned for them.
     renames: Vec<(InstanceUid, InstanceUid)>,
 }
 
-/// What became of a message.
+/// The result of handling a message.
 pub(crate) enum Outcome {
     /// Processed.
     Answer {
-        /// The encoded answer.
+        /// The encoded reply.
         bytes: Bytes,
-        /// When the agent's session wants to be looked at again.
+        /// The session's next deadline.
         wake: Option<Moment>,
     },
     /// Not processed: BAD_REQUEST.
     BadRequest(Box<wire::ServerToAgent>),
-    /// The credential is not good for this agent: 401, or a connection with nobody on it that closes.
+    /// The credential is not valid for this agent: 401, or closing a connection that has no agents.
     Unauthorized(String),
-    /// Not processed: too much to do. With the instance_uid to answer to.
+    /// Not processed because of overload. Holds the instance_uid to reply to.
     Busy(Bytes, Overload),
 }
 
-impl<H: Handler> Via<H> {
+impl<H: Handler> Channel<H> {
     pub(crate) fn new(
         shared: Arc<Shared<H>>,
         principal: H::Principal,
@@ -61,7 +61,7 @@ impl<H: Handler> Via<H> {
         if self.outbox.is_some() { Transport::WebSocket } else { Transport::Http }
     }
 
-    /// What is counted of this transport.
+    /// Returns this transport's traffic counters.
     pub(crate) fn flow(&self) -> &Flow {
         self.shared.traffic.over(self.transport())
     }
@@ -81,7 +81,7 @@ impl<H: Handler> Via<H> {
         self.first.iter().chain(self.others.values())
     }
 
-    /// The instance_uid to answer to when a message does not tell its own (UID-12).
+    /// Returns the instance_uid to reply to when a message has none (UID-12).
     fn only_uid(&self) -> Bytes {
         match &self.first {
             Some(agent) if self.others.is_empty() => agent.instance_uid().to_bytes(),
@@ -89,23 +89,23 @@ impl<H: Handler> Via<H> {
         }
     }
 
-    /// BAD_REQUEST for something that cannot be matched to an agent by its content.
-    pub(crate) fn malformed(&self, why: impl std::fmt::Display, hint: Option<InstanceUid>) -> Outcome {
+    /// Returns BAD_REQUEST for a message whose content identifies no agent.
+    pub(crate) fn malformed(&self, reason: impl std::fmt::Display, hint: Option<InstanceUid>) -> Outcome {
         let uid = hint.map_or_else(|| self.only_uid(), InstanceUid::to_bytes);
-        bad_request(uid, why.to_string())
+        bad_request(uid, reason.to_string())
     }
 
-    /// Processes one encoded AgentToServer. `hint` is the instance_uid that the transport names.
+    /// Processes one encoded AgentToServer. `hint` is the instance_uid given by the transport.
     pub(crate) async fn handle(&mut self, data: &[u8], hint: Option<InstanceUid>) -> Outcome {
         match self.try_handle(self.shared.clock.now(), data, hint) {
             Some(outcome) => outcome,
             // Boxed, so that it does not enlarge the future of every request.
-            None => Box::pin(self.introduce(data)).await,
+            None => Box::pin(self.handle_new(data)).await,
         }
     }
 
-    /// The same without waiting, which is all that nearly every message needs. `None`: the agent has no live session
-    /// here and must be introduced.
+    /// The synchronous fast path of `handle`, which covers nearly every message. Returns `None` if the agent has no
+    /// live session here and needs admission.
     pub(crate) fn try_handle(
         &mut self,
         now: Moment,
@@ -122,7 +122,7 @@ impl<H: Handler> Via<H> {
         }
         let uid = match InstanceUid::try_from_slice(raw_uid) {
             Ok(uid) => uid,
-            Err(InvalidUid::Zero) if wants_uid(&message) => return Some(self.name_the_nameless(raw_uid)),
+            Err(InvalidUid::Zero) if wants_uid(&message) => return Some(self.assign_first_uid(raw_uid)),
             Err(error) => return Some(bad_request(Bytes::copy_from_slice(raw_uid), error.to_string())),
         };
         let agent = self.find(uid)?;
@@ -130,18 +130,18 @@ impl<H: Handler> Via<H> {
         self.deliver(now, &agent, &message)
     }
 
-    /// Lets in the agent of a message that [`Self::try_handle`] left.
-    pub(crate) async fn introduce(&mut self, data: &[u8]) -> Outcome {
+    /// Handles a message that `try_handle` declined.
+    pub(crate) async fn handle_new(&mut self, data: &[u8]) -> Outcome {
         match RawAgentToServer::decode(data) {
             Ok(message) => match InstanceUid::try_from_slice(message.instance_uid) {
-                Ok(uid) => self.meet(uid, &message, data).await,
+                Ok(uid) => self.handle_unknown_uid(uid, &message, data).await,
                 Err(error) => self.malformed(error, None),
             },
             Err(error) => self.malformed(error, None),
         }
     }
 
-    /// The live agent of an instance_uid, if it is this connection that carries it.
+    /// Returns the live agent with this instance_uid, if it belongs to this channel.
     fn find(&self, uid: InstanceUid) -> Option<Arc<Agent<H>>> {
         if self.outbox.is_some() {
             return self.agent(uid).cloned();
@@ -150,17 +150,17 @@ impl<H: Handler> Via<H> {
         (agent.is_poller() && *agent.principal() == self.principal).then_some(agent)
     }
 
-    /// A message of a known agent. `None`: its session ended meanwhile.
+    /// Handles a message from a known agent. Returns `None` if its session has ended.
     fn deliver(
         &mut self,
         now: Moment,
         agent: &Arc<Agent<H>>,
         message: &RawAgentToServer<'_>,
     ) -> Option<Outcome> {
-        agent.hear(now);
+        agent.touch(now);
         let requests = match Requests::decode(message) {
             Ok(requests) => requests,
-            Err(why) => return Some(self.refuse(agent, why)),
+            Err(reason) => return Some(self.refuse(agent, reason)),
         };
         let mut live = agent.lock();
         if live.ended {
@@ -183,32 +183,32 @@ impl<H: Handler> Via<H> {
             drop(live);
             return Some(self.serve(agent, *requests, received));
         }
-        Some(self.answer(now, agent, live, received))
+        Some(self.respond(now, agent, live, received))
     }
 
     /// Passes a message's requests to the application, and answers it.
     fn serve(&mut self, agent: &Arc<Agent<H>>, requests: Requests, received: Received) -> Outcome {
-        let Err(why) = requests.dispatch(&self.shared.handler, agent, received) else {
-            return self.answer(self.shared.clock.now(), agent, agent.lock(), received);
+        let Err(reason) = requests.dispatch(&self.shared.handler, agent, received) else {
+            return self.respond(self.shared.clock.now(), agent, agent.lock(), received);
         };
         // An error excludes all other fields (ERR-1), so the regular answer follows separately.
         if let Some(outbox) = &self.outbox {
             outbox.push(agent.instance_uid());
         }
-        self.refuse(agent, why)
+        self.refuse(agent, reason)
     }
 
     /// BAD_REQUEST for an agent that has a session.
-    fn refuse(&self, agent: &Arc<Agent<H>>, why: String) -> Outcome {
+    fn refuse(&self, agent: &Arc<Agent<H>>, reason: String) -> Outcome {
         use wire::Message as _;
         let kind = wire::ServerErrorResponseType::BadRequest;
-        let answer = wire::ServerToAgent::refuse(agent.instance_uid().to_bytes(), kind, why);
-        self.shared.handler.passed(agent, Direction::ToAgent, &answer.encode_to_vec());
-        Outcome::BadRequest(Box::new(answer))
+        let response = wire::ServerToAgent::refuse(agent.instance_uid().to_bytes(), kind, reason);
+        self.shared.handler.passed(agent, Direction::ToAgent, &response.encode_to_vec());
+        Outcome::BadRequest(Box::new(response))
     }
 
-    /// Composes the answer, after the application had its say.
-    fn answer(
+    /// Builds the reply, after the application has seen the message.
+    fn respond(
         &mut self,
         now: Moment,
         agent: &Arc<Agent<H>>,
@@ -217,30 +217,30 @@ impl<H: Handler> Via<H> {
     ) -> Outcome {
         let uid = agent.instance_uid();
         if received.wants_uid {
-            live.session.rename(self.shared.agents.promise(uid, || self.shared.fresh_uid()));
+            live.session.rename(self.shared.agents.assign_uid(uid, || self.shared.fresh_uid()));
         }
-        let answer = live.session.poll_reply(now, &self.shared.settings.session);
+        let response = live.session.poll_reply(now, &self.shared.settings.session);
         let wake = live.session.poll_timeout();
         if received.interleaved {
             live.session.settle();
         }
         drop(live);
-        let mut reply = answer.unwrap_or_else(|| acknowledge(uid).into());
+        let mut reply = response.unwrap_or_else(|| acknowledge(uid).into());
         if received.interleaved {
-            // DUP-7: whoever sent this takes another instance_uid, the other one keeps it.
+            // DUP-7: the sender gets a new instance_uid, and the other agent keeps this one.
             reply.answer.renamed_to = Some(self.shared.fresh_uid());
         }
         if let Some(new) = reply.answer.renamed_to {
             self.shared.handler.renamed(&self.principal, uid, new);
         }
         if received.disconnected {
-            self.part(agent, Disconnect::Goodbye);
+            self.detach(agent, Disconnect::Goodbye);
         }
-        Outcome::Answer { bytes: self.leaving(agent, &reply), wake }
+        Outcome::Answer { bytes: self.encode_reply(agent, &reply), wake }
     }
 
-    /// Encodes what leaves for an agent, and lets the application look on.
-    pub(crate) fn leaving(&self, agent: &Arc<Agent<H>>, reply: &Reply) -> Bytes {
+    /// Encodes a reply and notifies the application.
+    pub(crate) fn encode_reply(&self, agent: &Arc<Agent<H>>, reply: &Reply) -> Bytes {
         if !reply.is_plain() {
             self.shared.handler.sent(agent, reply);
         }
@@ -251,10 +251,15 @@ impl<H: Handler> Via<H> {
         bytes
     }
 
-    /// A message of an instance_uid that has no live session here.
-    async fn meet(&mut self, uid: InstanceUid, message: &RawAgentToServer<'_>, data: &[u8]) -> Outcome {
+    /// Handles a message whose instance_uid has no live session here.
+    async fn handle_unknown_uid(
+        &mut self,
+        uid: InstanceUid,
+        message: &RawAgentToServer<'_>,
+        data: &[u8],
+    ) -> Outcome {
         if let Some((_, new)) = self.renames.iter().find(|(old, _)| *old == uid) {
-            return self.rename_answer(uid, *new);
+            return self.rename_reply(uid, *new);
         }
         if message.agent_disconnect {
             // S14.
@@ -264,24 +269,24 @@ impl<H: Handler> Via<H> {
             );
         }
         if wants_uid(message) {
-            let new = self.shared.agents.promise(uid, || self.shared.fresh_uid());
-            return self.rename_answer(uid, new);
+            let new = self.shared.agents.assign_uid(uid, || self.shared.fresh_uid());
+            return self.rename_reply(uid, new);
         }
         if self.count() >= self.shared.settings.max_agents_per_connection {
             let limit = self.shared.settings.max_agents_per_connection;
             return bad_request(uid.to_bytes(), format!("a connection carries at most {limit} agents"));
         }
-        if self.is_anothers(uid).await {
+        if self.is_duplicate(uid).await {
             let new = self.shared.fresh_uid();
             self.renames.push((uid, new));
-            return self.rename_answer(uid, new);
+            return self.rename_reply(uid, new);
         }
-        self.welcome(uid, message, data).await
+        self.start_session(uid, message, data).await
     }
 
-    /// Whether another connection carries this instance_uid and is alive: then this is a second agent with the
-    /// same one and not the first agent reconnecting (DUP-4).
-    async fn is_anothers(&self, uid: InstanceUid) -> bool {
+    /// Whether a responsive connection already has this instance_uid, which makes this a duplicate rather than a
+    /// reconnect (DUP-4).
+    async fn is_duplicate(&self, uid: InstanceUid) -> bool {
         let Some(other) = self.shared.agents.get(uid) else { return false };
         let Some(outbox) = other.lock().outbox.clone() else { return false };
         let probe = outbox.probe();
@@ -295,8 +300,13 @@ impl<H: Handler> Via<H> {
         }
     }
 
-    /// A new session.
-    async fn welcome(&mut self, uid: InstanceUid, message: &RawAgentToServer<'_>, data: &[u8]) -> Outcome {
+    /// Starts a new session.
+    async fn start_session(
+        &mut self,
+        uid: InstanceUid,
+        message: &RawAgentToServer<'_>,
+        data: &[u8],
+    ) -> Outcome {
         let agent = Arc::new(Agent::new(NewAgent {
             uid,
             transport: self.transport(),
@@ -305,10 +315,10 @@ impl<H: Handler> Via<H> {
             outbox: self.outbox.clone(),
             clock: self.shared.clock,
         }));
-        self.remember_offer(&agent);
+        self.restore_offer(&agent);
         let requests = match Requests::decode(message) {
             Ok(requests) => requests,
-            Err(why) => return bad_request(uid.to_bytes(), why),
+            Err(reason) => return bad_request(uid.to_bytes(), reason),
         };
         let received = match agent.lock().session.receive(message) {
             Ok(received) => received,
@@ -319,18 +329,19 @@ impl<H: Handler> Via<H> {
             Ok(None) => {}
             Ok(Some(new)) => {
                 self.renames.push((uid, new));
-                return self.rename_answer(uid, new);
+                return self.rename_reply(uid, new);
             }
             Err(rejection) => return self.reject(uid, rejection),
         }
-        if let Some(before) = self.shared.agents.insert(agent.clone()) {
-            self.shared.end(&before, Disconnect::Moved);
+        if let Some(previous) = self.shared.agents.insert(agent.clone()) {
+            self.shared.end(&previous, Disconnect::Moved);
         }
-        if let Some(old) = self.shared.agents.fulfil(uid).and_then(|old| self.shared.agents.get(old)) {
-            self.part(&old, Disconnect::Renamed(uid));
+        if let Some(old) = self.shared.agents.complete_rename(uid).and_then(|old| self.shared.agents.get(old))
+        {
+            self.detach(&old, Disconnect::Renamed(uid));
         }
         if self.outbox.is_some() {
-            self.carry(&agent);
+            self.attach(&agent);
         }
         self.flow().processed(true);
         self.shared.handler.passed(&agent, Direction::FromAgent, data);
@@ -338,10 +349,11 @@ impl<H: Handler> Via<H> {
         if let Some(requests) = requests {
             return self.serve(&agent, *requests, received);
         }
-        self.answer(self.shared.clock.now(), &agent, agent.lock(), received)
+        self.respond(self.shared.clock.now(), &agent, agent.lock(), received)
     }
 
-    /// Asks the application. `Some`: the agent is not let in, but is to take this instance_uid.
+    /// Runs the application's admission. `Some` means that the agent is not admitted and must switch to this
+    /// instance_uid.
     async fn admit(
         &self,
         agent: &Arc<Agent<H>>,
@@ -357,28 +369,28 @@ impl<H: Handler> Via<H> {
         }
     }
 
-    /// How often the last session of this agent made its offer.
-    fn remember_offer(&self, agent: &Arc<Agent<H>>) {
+    /// Carries over the offer count from the agent's previous session.
+    fn restore_offer(&self, agent: &Arc<Agent<H>>) {
         let uid = agent.instance_uid();
-        let before = self.shared.agents.get(uid);
-        let offer = before.and_then(|before| before.read(ServerSession::carry_out));
-        if let Some(offer) = offer.or_else(|| self.shared.carried.get(uid)) {
+        let previous = self.shared.agents.get(uid);
+        let offer = previous.and_then(|previous| previous.read(ServerSession::carry_out));
+        if let Some(offer) = offer.or_else(|| self.shared.offer_history.get(uid)) {
             agent.lock().session.carry_in(self.shared.clock.now(), offer);
         }
     }
 
-    /// An agent that is not let in takes nobody with it: a connection that carries others stays.
+    /// Maps a rejection to an outcome. A connection that has other agents stays open.
     fn reject(&self, uid: InstanceUid, rejection: Rejection) -> Outcome {
         match rejection {
-            Rejection::BadRequest(why) => bad_request(uid.to_bytes(), why),
-            Rejection::Unauthorized(why) if self.count() > 0 => bad_request(uid.to_bytes(), why),
-            Rejection::Unauthorized(why) => Outcome::Unauthorized(why),
+            Rejection::BadRequest(reason) => bad_request(uid.to_bytes(), reason),
+            Rejection::Unauthorized(reason) if self.count() > 0 => bad_request(uid.to_bytes(), reason),
+            Rejection::Unauthorized(reason) => Outcome::Unauthorized(reason),
             Rejection::Unavailable(overload) => Outcome::Busy(uid.to_bytes(), overload),
         }
     }
 
-    /// An agent joins this connection. One of the same instance_uid that is still here has ended.
-    fn carry(&mut self, agent: &Arc<Agent<H>>) {
+    /// Adds an agent to this connection, replacing an ended one with the same instance_uid.
+    fn attach(&mut self, agent: &Arc<Agent<H>>) {
         let uid = agent.instance_uid();
         match &self.first {
             Some(first) if first.instance_uid() != uid => drop(self.others.insert(uid, agent.clone())),
@@ -386,9 +398,9 @@ impl<H: Handler> Via<H> {
         }
     }
 
-    /// An agent leaves this connection.
-    pub(crate) fn part(&mut self, agent: &Arc<Agent<H>>, why: Disconnect) {
-        self.shared.end(agent, why);
+    /// Ends an agent's session and removes it from this connection.
+    pub(crate) fn detach(&mut self, agent: &Arc<Agent<H>>, reason: Disconnect) {
+        self.shared.end(agent, reason);
         self.others.remove(&agent.instance_uid());
         if self.first.as_ref().is_some_and(|first| Arc::ptr_eq(first, agent)) {
             let next = self.others.keys().next().copied();
@@ -396,38 +408,38 @@ impl<H: Handler> Via<H> {
         }
     }
 
-    /// Every agent leaves.
-    pub(crate) fn part_all(&mut self, why: Disconnect) {
+    /// Ends all sessions on this connection.
+    pub(crate) fn detach_all(&mut self, reason: Disconnect) {
         for agent in self.first.take().into_iter().chain(self.others.drain().map(|(_, agent)| agent)) {
-            self.shared.end(&agent, why);
+            self.shared.end(&agent, reason);
         }
     }
 
-    /// An agent that has no instance_uid of its own (UID-9, UID-10) and sends zeros.
-    fn name_the_nameless(&mut self, raw: &[u8]) -> Outcome {
+    /// Assigns an instance_uid to an agent that sends all zeros (UID-9, UID-10).
+    fn assign_first_uid(&mut self, raw: &[u8]) -> Outcome {
         let zero = Bytes::copy_from_slice(raw);
         let new = self.shared.fresh_uid();
         let identification = wire::AgentIdentification { new_instance_uid: new.to_bytes() };
-        let answer = wire::ServerToAgent {
+        let response = wire::ServerToAgent {
             instance_uid: zero,
             agent_identification: Some(identification),
             capabilities: self.shared.settings.session.announced().bits(),
             ..Default::default()
         };
-        Outcome::Answer { bytes: self.encode(&answer), wake: None }
+        Outcome::Answer { bytes: self.encode(&response), wake: None }
     }
 
-    fn rename_answer(&self, uid: InstanceUid, new: InstanceUid) -> Outcome {
+    fn rename_reply(&self, uid: InstanceUid, new: InstanceUid) -> Outcome {
         self.shared.handler.renamed(&self.principal, uid, new);
-        let answer = Answer {
+        let response = Answer {
             capabilities: self.shared.settings.session.announced(),
             renamed_to: Some(new),
             ..acknowledge(uid)
         };
-        Outcome::Answer { bytes: answer.encode(self.outbox.is_some()), wake: None }
+        Outcome::Answer { bytes: response.encode(self.outbox.is_some()), wake: None }
     }
 
-    /// Encodes a message as this transport carries it.
+    /// Encodes a message for this transport.
     pub(crate) fn encode(&self, message: &wire::ServerToAgent) -> Bytes {
         use wire::Message as _;
         match self.outbox {
@@ -451,7 +463,7 @@ fn acknowledge(uid: InstanceUid) -> Answer {
     }
 }
 
-fn bad_request(uid: Bytes, why: String) -> Outcome {
+fn bad_request(uid: Bytes, reason: String) -> Outcome {
     let kind = wire::ServerErrorResponseType::BadRequest;
-    Outcome::BadRequest(Box::new(wire::ServerToAgent::refuse(uid, kind, why)))
+    Outcome::BadRequest(Box::new(wire::ServerToAgent::refuse(uid, kind, reason)))
 }

@@ -12,11 +12,11 @@ use http_body_util::combinators::UnsyncBoxBody;
 /// The streamed body of a fallback's response: see [`crate::Server::set_fallback`].
 pub type FallbackBody = UnsyncBoxBody<Bytes, io::Error>;
 
-type Responding = Pin<Box<dyn Future<Output = Response<FallbackBody>> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Response<FallbackBody>> + Send>>;
 
 /// A path prefix and its handler.
 pub(crate) struct Fallback {
     pub(crate) prefix: String,
     /// Wrapped because `Server` is `UnwindSafe` in the public API.
-    pub(crate) respond: AssertUnwindSafe<Box<dyn Fn(request::Parts) -> Responding + Send + Sync>>,
+    pub(crate) respond: AssertUnwindSafe<Box<dyn Fn(request::Parts) -> ResponseFuture + Send + Sync>>,
 }

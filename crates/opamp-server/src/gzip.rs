@@ -1,5 +1,4 @@
-//! Content codings of plain HTTP: what a request came in (HTTP-19, HTTP-20), what an answer may go out in
-//! (HTTP-23).
+//! HTTP content codings: decompressing requests (HTTP-19, HTTP-20) and compressing responses (HTTP-23).
 
 use std::io::{Read, Write};
 
@@ -9,43 +8,47 @@ use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use http::{HeaderMap, header};
 
-use crate::budget::Held;
+use crate::budget::Reservation;
 
-/// Answers up to this many bytes are stored and not deflated: there is nothing to win, and setting up a
-/// compressor costs more than the whole exchange.
-const STORED_UP_TO: usize = 256;
+/// Responses up to this size use a stored block. Deflating would gain nothing, and setting up a compressor costs more
+/// than the whole exchange.
+const MAX_STORED_BYTES: usize = 256;
 
-/// Why a body could not be unpacked.
+/// Why a body could not be decompressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InflateError {
-    Damaged,
+    Corrupt,
     TooBig,
     Busy,
 }
 
-/// Unpacks gzip, at most to `limit` bytes, counting what it holds (S34).
-pub(crate) fn inflate(packed: &[u8], limit: usize, held: &mut Held) -> Result<Bytes, InflateError> {
-    let mut decoder = MultiGzDecoder::new(packed);
-    let mut out = Vec::with_capacity(packed.len().saturating_mul(4).min(limit).min(64 * 1024));
+/// Decompresses gzip up to `limit` bytes, charging the memory budget (S34).
+pub(crate) fn inflate(
+    compressed: &[u8],
+    limit: usize,
+    reservation: &mut Reservation,
+) -> Result<Bytes, InflateError> {
+    let mut decoder = MultiGzDecoder::new(compressed);
+    let mut out = Vec::with_capacity(compressed.len().saturating_mul(4).min(limit).min(64 * 1024));
     let mut chunk = [0u8; 8 * 1024];
     loop {
-        let read = decoder.read(&mut chunk).map_err(|_| InflateError::Damaged)?;
+        let read = decoder.read(&mut chunk).map_err(|_| InflateError::Corrupt)?;
         if read == 0 {
             return Ok(out.into());
         }
         if out.len() + read > limit {
             return Err(InflateError::TooBig);
         }
-        if !held.grow_to(packed.len() + out.len() + read) {
+        if !reservation.grow_to(compressed.len() + out.len() + read) {
             return Err(InflateError::Busy);
         }
         out.extend_from_slice(&chunk[..read]);
     }
 }
 
-/// Packs an answer.
+/// Compresses a response.
 pub(crate) fn deflate(body: &[u8]) -> Bytes {
-    let level = if body.len() <= STORED_UP_TO { None } else { Some(Compression::fast()) };
+    let level = if body.len() <= MAX_STORED_BYTES { None } else { Some(Compression::fast()) };
     match level {
         None => stored(body),
         Some(level) => {
@@ -72,14 +75,14 @@ fn stored(body: &[u8]) -> Bytes {
     out.into()
 }
 
-/// Whether the client takes gzip: named, or covered by `*`, with a weight above zero and no less than that of
-/// the plain form.
+/// Whether the client accepts gzip: listed or covered by `*`, with a weight above zero and no lower than that of
+/// `identity`.
 pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let (mut gzip, mut any, mut identity) = (None, None, None);
     for value in headers.get_all(header::ACCEPT_ENCODING) {
         let Ok(value) = value.to_str() else { continue };
         for item in value.split(',') {
-            let (name, weight) = weighted(item);
+            let (name, weight) = parse_coding(item);
             match name {
                 n if n.eq_ignore_ascii_case("gzip") || n.eq_ignore_ascii_case("x-gzip") => {
                     gzip = Some(weight)
@@ -94,8 +97,8 @@ pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     gzip > 0 && gzip >= identity.unwrap_or(0)
 }
 
-/// A coding and its weight in thousandths; a weight that cannot be read counts as 0.
-fn weighted(item: &str) -> (&str, u32) {
+/// Parses a coding and its weight in thousandths. An invalid weight counts as 0.
+fn parse_coding(item: &str) -> (&str, u32) {
     let mut parts = item.split(';').map(str::trim);
     let name = parts.next().unwrap_or_default();
     let weight = parts

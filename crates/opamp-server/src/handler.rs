@@ -1,4 +1,4 @@
-//! What an application implements: who may connect, and what to do with what agents report.
+//! The `Handler` trait, through which an application authenticates agents and receives their reports.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,20 +14,20 @@ use crate::server::Transport;
 /// The application behind a server. Methods without `async` are called on the connection's task and must not
 /// block; none is called while a session is locked.
 pub trait Handler: Sized + Send + Sync + 'static {
-    /// Who a connection is: the result of authentication, kept for as long as the connection.
+    /// The result of authentication, kept for the lifetime of the connection.
     type Principal: Clone + PartialEq + Send + Sync + 'static;
-    /// What the application keeps with each live agent.
+    /// Application data stored with each live agent.
     type Data: Default + Send + Sync + 'static;
 
-    /// Lets a connection in or refuses it, before the upgrade to a WebSocket and before the body of a plain
-    /// request is read (AUTH-2, AUTH-3, THROTTLE-5).
+    /// Accepts or refuses a connection, before the WebSocket upgrade or before an HTTP request's body is read (AUTH-2,
+    /// AUTH-3, THROTTLE-5).
     fn authenticate(
         &self,
         request: &ConnectRequest<'_>,
     ) -> impl Future<Output = Result<Self::Principal, Refusal>> + Send;
 
-    /// The instance_uid that an agent without a live session is to take instead of `uid`, such as the one that it had
-    /// before a restart. If there is one, the agent is told so and `first` is not processed.
+    /// Returns an instance_uid to assign to an agent without a live session in place of `uid`, such as the one that it
+    /// had before a restart. If there is one, it is sent to the agent and `first` is not processed.
     fn identify(
         &self,
         principal: &Self::Principal,
@@ -38,7 +38,7 @@ pub trait Handler: Sized + Send + Sync + 'static {
         std::future::ready(Ok(None))
     }
 
-    /// Lets in an instance_uid that has no live session. Its first answer waits for this.
+    /// Admits an instance_uid that has no live session. The first response waits for this.
     fn admit(
         &self,
         agent: &Arc<Agent<Self>>,
@@ -49,7 +49,7 @@ pub trait Handler: Sized + Send + Sync + 'static {
     fn reported(&self, agent: &Arc<Agent<Self>>, report: &StatusReport<'_>);
 
     /// The agent's session ended.
-    fn disconnected(&self, agent: &Arc<Agent<Self>>, why: Disconnect);
+    fn disconnected(&self, agent: &Arc<Agent<Self>>, reason: Disconnect);
 
     /// The agent sent a custom message. Called in order, after [`Self::reported`], and not for a retransmission.
     fn custom_message(&self, agent: &Arc<Agent<Self>>, message: wire::CustomMessage) {
@@ -80,9 +80,8 @@ pub trait Handler: Sized + Send + Sync + 'static {
         let _ = (agent, reply);
     }
 
-    /// A message passed between an agent and this server, encoded, without the framing of its transport: for
-    /// looking on. Called for every message of an agent that has a session, so an implementation that is not
-    /// looked at must return at once.
+    /// Observes an encoded message in either direction, without transport framing. Called for every message of an agent
+    /// that has a session, so it must return immediately when nothing is being captured.
     fn passed(&self, agent: &Arc<Agent<Self>>, direction: Direction, message: &[u8]) {
         let _ = (agent, direction, message);
     }
@@ -99,8 +98,7 @@ pub trait Handler: Sized + Send + Sync + 'static {
         None
     }
 
-    /// Whether a message must be turned away because there is too much to do (THROTTLE-1, THROTTLE-5). Asked
-    /// for each message.
+    /// Returns `Some` to reject a message because of overload (THROTTLE-1, THROTTLE-5). Called for each message.
     fn overload(&self) -> Option<Overload> {
         None
     }
@@ -110,7 +108,7 @@ pub trait Handler: Sized + Send + Sync + 'static {
 pub type Forwarding =
     std::pin::Pin<Box<dyn Future<Output = http::Response<http_body_util::Full<bytes::Bytes>>> + Send>>;
 
-/// Which way a message goes.
+/// The direction of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
     /// An AgentToServer.
@@ -119,48 +117,48 @@ pub enum Direction {
     ToAgent,
 }
 
-/// Too much to do at the moment.
+/// A temporary overload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Overload {
-    /// When to come back; `None` leaves it to the agent.
+    /// How long the agent should wait before retrying. `None` leaves it to the agent.
     pub retry_after: Option<Duration>,
 }
 
-/// Why a connection is not let in.
+/// Why a connection is refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// 401: no credential, or one that is not good (AUTH-3). The text is shown to the peer.
+    /// 401: the credential is missing or invalid (AUTH-3). The text is sent to the peer.
     Unauthorized(String),
-    /// 403: a good credential that is not for this.
+    /// 403: the credential is valid but not authorised.
     Forbidden(String),
     /// 503 with `Retry-After` (THROTTLE-5, THROTTLE-6).
     Unavailable(Duration),
-    /// 429 with `Retry-After`: this peer asks too often.
+    /// 429 with `Retry-After`: the peer is rate-limited.
     TooMany(Duration),
 }
 
-/// Why an agent is not let in.
+/// Why an agent is not admitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rejection {
-    /// The agent is told what is wrong (BAD-3).
+    /// BAD_REQUEST with this message (BAD-3).
     BadRequest(String),
-    /// The credential is not good for this instance_uid: 401, or a policy close (1008) of a WebSocket. One that
-    /// carries other agents stays open, and this one is told with BAD_REQUEST.
+    /// The credential is not valid for this instance_uid: 401, or a WebSocket policy close (1008). A WebSocket that
+    /// carries other agents stays open, and this agent gets BAD_REQUEST.
     Unauthorized(String),
-    /// Not now: UNAVAILABLE (THROTTLE-1).
+    /// Temporarily unavailable: UNAVAILABLE (THROTTLE-1).
     Unavailable(Overload),
 }
 
 /// The request that opens a connection.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectRequest<'a> {
-    /// Its method.
+    /// The HTTP method.
     pub method: &'a Method,
-    /// Its headers.
+    /// The request headers.
     pub headers: &'a HeaderMap,
-    /// Where it came from.
+    /// The remote end of the connection.
     pub peer: &'a Peer,
-    /// What it asks for.
+    /// The requested transport.
     pub transport: Transport,
 }
 
@@ -173,7 +171,7 @@ impl<'a> ConnectRequest<'a> {
     }
 }
 
-/// A message that changed something.
+/// A message that changed an agent's state.
 #[derive(Debug, Clone, Copy)]
 pub struct StatusReport<'a> {
     pub(crate) message: &'a RawAgentToServer<'a>,
@@ -182,12 +180,12 @@ pub struct StatusReport<'a> {
 }
 
 impl<'a> StatusReport<'a> {
-    /// The parts that differ from what was known.
+    /// Returns the parts that changed.
     pub const fn changed(&self) -> PartSet {
         self.received.changed
     }
 
-    /// Whether the capabilities differ from what was known.
+    /// Whether the capabilities changed.
     pub const fn capabilities_changed(&self) -> bool {
         self.received.capabilities_changed
     }
@@ -197,7 +195,7 @@ impl<'a> StatusReport<'a> {
         self.first
     }
 
-    /// Whether the agent takes its leave with it.
+    /// Whether the message has `agent_disconnect` set.
     pub const fn is_last(&self) -> bool {
         self.received.disconnected
     }
@@ -212,7 +210,7 @@ impl<'a> StatusReport<'a> {
         M::decode(self.message.part(part)?).ok()
     }
 
-    /// The message's number.
+    /// Returns the message's sequence number.
     pub const fn sequence_num(&self) -> u64 {
         self.message.sequence_num
     }

@@ -1,4 +1,4 @@
-//! The plain HTTP transport: one request, one message, one answer (HTTP-1 to HTTP-23).
+//! The plain HTTP transport: one message per request and one per response (HTTP-1 to HTTP-23).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,18 +9,18 @@ use http_body_util::{BodyExt, Full};
 use opamp_proto::InstanceUid;
 
 use crate::agent::Peer;
-use crate::budget::Held;
-use crate::exchange::{Outcome, Via};
+use crate::budget::Reservation;
+use crate::exchange::{Channel, Outcome};
 use crate::gzip::{self, InflateError};
 use crate::handler::Handler;
 use crate::server::Shared;
 use crate::service::{PROTOBUF, text, unauthorized, unavailable};
 use crate::traffic::Reason;
 
-/// What a busy server says when the application names no time.
-const COME_BACK: Duration = Duration::from_secs(30);
+/// Default `Retry-After` when the application gives none.
+const DEFAULT_RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// Answers one plain request.
+/// Handles one HTTP request.
 pub(crate) async fn exchange<H, B>(
     shared: Arc<Shared<H>>,
     principal: H::Principal,
@@ -34,38 +34,40 @@ where
 {
     let (head, body) = request.into_parts();
     let limit = shared.settings.max_message.bytes();
-    let mut held = Held::nothing(shared.budget.clone());
-    let message = match read(&head.headers, body, limit, &mut held).await {
+    let mut reservation = Reservation::empty(shared.budget.clone());
+    let message = match read(&head.headers, body, limit, &mut reservation).await {
         Ok(message) => message,
         Err(response) => return *response,
     };
     if let Some(response) = shared.handler.forward(&head, &peer, &message) {
         return response.await;
     }
-    let mut via = Via::new(shared, principal, peer, None);
-    let hint = named_uid(&head.headers);
-    via.flow().received(message.len());
-    let body = match via.handle(&message, hint).await {
+    let mut channel = Channel::new(shared, principal, peer, None);
+    let hint = header_uid(&head.headers);
+    channel.flow().received(message.len());
+    let body = match channel.handle(&message, hint).await {
         Outcome::Answer { bytes, wake: _ } => bytes,
-        Outcome::BadRequest(answer) => {
-            via.shared.traffic.refused(Reason::BadRequest).add(1);
-            via.encode(&answer)
+        Outcome::BadRequest(error_response) => {
+            channel.shared.traffic.refused(Reason::BadRequest).add(1);
+            channel.encode(&error_response)
         }
-        Outcome::Unauthorized(why) => return unauthorized(why),
-        Outcome::Busy(_, overload) => return unavailable(overload.retry_after.unwrap_or(COME_BACK)),
+        Outcome::Unauthorized(reason) => return unauthorized(reason),
+        Outcome::Busy(_, overload) => {
+            return unavailable(overload.retry_after.unwrap_or(DEFAULT_RETRY_AFTER));
+        }
     };
-    drop(held);
-    via.flow().sent(body.len());
+    drop(reservation);
+    channel.flow().sent(body.len());
     respond(&head.headers, body)
 }
 
-/// The instance_uid that the request names (HTTP-21): used only when the body tells none.
-fn named_uid(headers: &HeaderMap) -> Option<InstanceUid> {
+/// Returns the instance_uid from the request header (HTTP-21). Used only when the body has none.
+fn header_uid(headers: &HeaderMap) -> Option<InstanceUid> {
     static NAME: HeaderName = HeaderName::from_static("opamp-instance-uid");
     headers.get(&NAME)?.to_str().ok()?.parse().ok()
 }
 
-/// 200 with the answer, packed if the client takes it (HTTP-23).
+/// Builds a 200 response, compressed if the client accepts gzip (HTTP-23).
 fn respond(request: &HeaderMap, body: Bytes) -> Response<Full<Bytes>> {
     let gzip = request.contains_key(header::ACCEPT_ENCODING) && gzip::accepts_gzip(request);
     let body = if gzip { gzip::deflate(&body) } else { body };
@@ -78,20 +80,20 @@ fn respond(request: &HeaderMap, body: Bytes) -> Response<Full<Bytes>> {
     response
 }
 
-type Refused = Box<Response<Full<Bytes>>>;
+type ErrorResponse = Box<Response<Full<Bytes>>>;
 
-fn too_big(limit: usize) -> Refused {
+fn too_big(limit: usize) -> ErrorResponse {
     let text = text(StatusCode::PAYLOAD_TOO_LARGE, format!("the message exceeds {limit} bytes uncompressed"));
     Box::new(text)
 }
 
-/// Reads and unpacks a body.
+/// Reads and decompresses a body.
 pub(crate) async fn read<B>(
     headers: &HeaderMap,
     body: B,
     limit: usize,
-    held: &mut Held,
-) -> Result<Bytes, Refused>
+    reservation: &mut Reservation,
+) -> Result<Bytes, ErrorResponse>
 where
     B: http_body::Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
@@ -103,23 +105,23 @@ where
             true
         }
         Some(_) => {
-            let why = "the Content-Encoding must be gzip or identity";
-            return Err(Box::new(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why.into())));
+            let reason = "the Content-Encoding must be gzip or identity";
+            return Err(Box::new(text(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason.into())));
         }
     };
-    let packed = collect(body, limit, held).await?;
+    let raw = collect(body, limit, reservation).await?;
     if !gzip {
-        return Ok(packed);
+        return Ok(raw);
     }
-    gzip::inflate(&packed, limit, held).map_err(|error| match error {
-        InflateError::Damaged => Box::new(text(StatusCode::BAD_REQUEST, "invalid gzip data".into())),
+    gzip::inflate(&raw, limit, reservation).map_err(|error| match error {
+        InflateError::Corrupt => Box::new(text(StatusCode::BAD_REQUEST, "invalid gzip data".into())),
         InflateError::TooBig => too_big(limit),
-        InflateError::Busy => Box::new(unavailable(COME_BACK)),
+        InflateError::Busy => Box::new(unavailable(DEFAULT_RETRY_AFTER)),
     })
 }
 
-/// Reads a body up to a limit. One that came in a single piece is not copied.
-async fn collect<B>(mut body: B, limit: usize, held: &mut Held) -> Result<Bytes, Refused>
+/// Reads a body up to a limit. A body that arrives in one frame is not copied.
+async fn collect<B>(mut body: B, limit: usize, reservation: &mut Reservation) -> Result<Bytes, ErrorResponse>
 where
     B: http_body::Body<Data = Bytes> + Unpin,
     B::Error: std::fmt::Display,
@@ -138,8 +140,8 @@ where
         if total > limit {
             return Err(too_big(limit));
         }
-        if !held.grow_to(total) {
-            return Err(Box::new(unavailable(COME_BACK)));
+        if !reservation.grow_to(total) {
+            return Err(Box::new(unavailable(DEFAULT_RETRY_AFTER)));
         }
         match first.is_empty() && rest.is_empty() {
             true => first = data,

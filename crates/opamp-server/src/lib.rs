@@ -1,9 +1,8 @@
-//! An OpAMP server as a library: WebSocket and plain HTTP on one path, around `opamp_proto`'s server session.
+//! An OpAMP server library: WebSocket and plain HTTP on one path, built on `opamp_proto`'s server session.
 //!
-//! Implement [`Handler`] to say who may connect and to hear what agents report, then mount
-//! [`Server::service`] in any tower or axum application, or let [`Server::serve`] listen by itself. This crate
-//! knows nothing of storage or of what an operator wants; it is told with [`Agent::offer_config`],
-//! [`Agent::offer_connection_settings`] and [`Agent::offer_packages`].
+//! Implement `Handler` to authenticate agents and receive their reports. Then mount `Server::service` in any tower or
+//! axum application, or listen with `Server::serve`. This crate has no storage and no notion of desired state: the
+//! application sets offers with `Agent::offer_config`, `Agent::offer_connection_settings` and `Agent::offer_packages`.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/minimal_server.rs")]

@@ -24,13 +24,13 @@ use crate::server::Shared;
 use crate::service::OpampService;
 use crate::tls::TlsStream;
 
-/// Where each handshake gets its TLS settings, so that a renewed certificate is used at once.
+/// Provides the TLS configuration for each handshake, so that a renewed certificate takes effect immediately.
 pub type TlsSource = Arc<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
 
-/// How long to wait when the process has no descriptor left for another connection.
-const OUT_OF_DESCRIPTORS: Duration = Duration::from_millis(100);
+/// Retry delay when the process is out of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Accepts until the listener breaks.
+/// Accepts connections until the listener fails.
 pub(crate) async fn accept_all<H: Handler>(
     shared: Arc<Shared<H>>,
     listener: TcpListener,
@@ -39,11 +39,11 @@ pub(crate) async fn accept_all<H: Handler>(
     loop {
         match listener.accept().await {
             Ok((stream, address)) => {
-                tokio::spawn(welcome(shared.clone(), stream, address, tls.clone()));
+                tokio::spawn(handle_connection(shared.clone(), stream, address, tls.clone()));
             }
-            Err(error) if is_passing(&error) => {}
+            Err(error) if is_transient(&error) => {}
             Err(error) if matches!(error.raw_os_error(), Some(23 | 24)) => {
-                if let Some(times) = shared.no_descriptor.count() {
+                if let Some(times) = shared.descriptor_warning.count() {
                     tracing::warn!(
                         %error,
                         times,
@@ -51,20 +51,20 @@ pub(crate) async fn accept_all<H: Handler>(
                          raise the open file limit (ulimit -n), or connect fewer agents"
                     );
                 }
-                tokio::time::sleep(OUT_OF_DESCRIPTORS).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
             Err(error) => return Err(error),
         }
     }
 }
 
-/// Whether only the one connection failed, before it was accepted.
-fn is_passing(error: &io::Error) -> bool {
+/// Whether the error affects only one pending connection.
+fn is_transient(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
 }
 
-async fn welcome<H: Handler>(
+async fn handle_connection<H: Handler>(
     shared: Arc<Shared<H>>,
     mut stream: TcpStream,
     mut address: SocketAddr,
@@ -98,27 +98,27 @@ async fn closed(closing: &mut watch::Receiver<bool>) {
     let _ = closing.wait_for(|closing| *closing).await;
 }
 
-/// Serves HTTP/1.1 on a stream. Returns when the connection ends or has become a WebSocket, which goes on in a
-/// task of its own.
+/// Serves HTTP/1.1 on a stream. Returns when the connection ends or is upgraded to a WebSocket, which continues in its
+/// own task.
 pub(crate) async fn serve_connection<H, I>(shared: Arc<Shared<H>>, io: I, peer: Arc<Peer>)
 where
     H: Handler,
     I: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let clock = shared.clock;
-    let used = Arc::new(AtomicU64::new(0));
-    let service = OpampService::at_its_path(shared.clone());
-    let note = used.clone();
-    let answer = service_fn(move |request: hyper::Request<Incoming>| {
-        note.store(clock.now().0.max(1), Ordering::Relaxed);
+    let last_used = Arc::new(AtomicU64::new(0));
+    let service = OpampService::with_path_check(shared.clone());
+    let activity = last_used.clone();
+    let handler = service_fn(move |request: hyper::Request<Incoming>| {
+        activity.store(clock.now().0.max(1), Ordering::Relaxed);
         let Some(fallback) = service.fallback(request.uri().path()) else {
-            let response = service.clone().answer(request, peer.clone());
+            let response = service.clone().handle(request, peer.clone());
             return response.map(|response| Ok::<_, Infallible>(response.map(Either::Left))).left_future();
         };
         // A download that makes progress is not idle, however long it takes.
-        let note = note.clone();
+        let activity = activity.clone();
         let touch = move |frame| {
-            note.store(clock.now().0.max(1), Ordering::Relaxed);
+            activity.store(clock.now().0.max(1), Ordering::Relaxed);
             frame
         };
         let (mut head, _) = request.into_parts();
@@ -130,21 +130,21 @@ where
     });
     let connection = http1::Builder::new()
         .max_buf_size(64 * 1024)
-        .serve_connection(TokioIo::new(io), answer)
+        .serve_connection(TokioIo::new(io), handler)
         .with_upgrades();
     let mut connection = pin!(connection);
     let mut closing = shared.closing();
     let mut idle = pin!(tokio::time::sleep(shared.settings.first_request));
     loop {
         tokio::select! {
-            // An error here is a peer that went away or spoke no HTTP: nothing to act on.
+            // An error here means that the peer disconnected or did not speak HTTP, so it is ignored.
             _ = connection.as_mut() => return,
             () = closed(&mut closing) => {
                 connection.as_mut().graceful_shutdown();
                 let _ = tokio::time::timeout(shared.settings.write_timeout, connection).await;
                 return;
             }
-            () = idle.as_mut() => match used.load(Ordering::Relaxed) {
+            () = idle.as_mut() => match last_used.load(Ordering::Relaxed) {
                 0 => return,
                 last => {
                     let until = clock.instant(opamp_proto::Moment(last)) + shared.settings.keep_alive;

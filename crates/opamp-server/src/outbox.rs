@@ -1,6 +1,6 @@
-//! How the rest of the server reaches a connection: which of its agents have something to send, whether it is
-//! to prove that it lives, whether it is to close. It holds no messages: those are composed when they leave, so
-//! the queue cannot grow beyond one entry for each agent on the connection (RETX-9).
+//! Commands from the rest of the server to a connection: which agents have output, liveness probes and close requests.
+//! It holds no messages, which are built when they are sent, so the queue never exceeds one entry per agent on the
+//! connection (RETX-9).
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,96 +14,96 @@ use tokio::sync::oneshot;
 
 use crate::agent::CloseReason;
 
-/// What a connection was asked to do.
+/// Pending commands for a connection.
 #[derive(Debug, Default)]
-pub(crate) struct Errands {
-    /// An agent that has something to send: nearly always the only one.
+pub(crate) struct Commands {
+    /// The first agent with output, and nearly always the only one.
     first: Option<InstanceUid>,
     others: HashSet<InstanceUid>,
     pub(crate) probes: Vec<oneshot::Sender<()>>,
     pub(crate) close: Option<CloseReason>,
 }
 
-impl Errands {
+impl Commands {
     fn push(&mut self, uid: InstanceUid) {
         if *self.first.get_or_insert(uid) != uid {
             self.others.insert(uid);
         }
     }
 
-    /// The agent that has something to send, if that is all that is to be done.
+    /// Takes the agent with output, if that is the only pending command.
     pub(crate) fn take_only_push(&mut self) -> Option<InstanceUid> {
-        let is_all = self.others.is_empty() && self.probes.is_empty() && self.close.is_none();
-        self.first.take_if(|_| is_all)
+        let is_only = self.others.is_empty() && self.probes.is_empty() && self.close.is_none();
+        self.first.take_if(|_| is_only)
     }
 
-    /// The agents that have something to send.
+    /// Takes all agents with output.
     pub(crate) fn take_pushes(&mut self) -> impl Iterator<Item = InstanceUid> + use<> {
         self.first.take().into_iter().chain(std::mem::take(&mut self.others))
     }
 }
 
-/// The connection's letter box.
+/// A connection's command queue.
 #[derive(Debug)]
 pub(crate) struct Outbox {
-    home: Handle,
+    runtime: Handle,
     waiting: AtomicBool,
     waker: AtomicWaker,
-    errands: Mutex<Errands>,
+    commands: Mutex<Commands>,
 }
 
 impl Outbox {
-    /// Of a connection whose task is spawned here.
+    /// Creates the outbox of a connection whose task runs on the current runtime.
     pub(crate) fn new() -> Self {
         Self {
-            home: Handle::current(),
+            runtime: Handle::current(),
             waiting: AtomicBool::default(),
             waker: AtomicWaker::default(),
-            errands: Mutex::default(),
+            commands: Mutex::default(),
         }
     }
 
     /// The runtime on which the connection's task runs.
-    pub(crate) const fn home(&self) -> &Handle {
-        &self.home
+    pub(crate) const fn runtime(&self) -> &Handle {
+        &self.runtime
     }
 
-    fn change(&self, change: impl FnOnce(&mut Errands)) {
-        change(&mut self.errands.lock().unwrap_or_else(PoisonError::into_inner));
+    fn change(&self, change: impl FnOnce(&mut Commands)) {
+        change(&mut self.commands.lock().unwrap_or_else(PoisonError::into_inner));
         if !self.waiting.swap(true, Ordering::AcqRel) {
             self.waker.wake();
         }
     }
 
-    /// The agent has something to send.
+    /// Signals that an agent has output.
     pub(crate) fn push(&self, uid: InstanceUid) {
-        self.change(|errands| errands.push(uid));
+        self.change(|commands| commands.push(uid));
     }
 
-    /// Resolves when the peer proves that it is there; fails when the connection ends first.
+    /// Resolves when the peer proves to be alive. Fails if the connection ends first.
     pub(crate) fn probe(&self) -> oneshot::Receiver<()> {
         let (sender, receiver) = oneshot::channel();
-        self.change(|errands| errands.probes.push(sender));
+        self.change(|commands| commands.probes.push(sender));
         receiver
     }
 
-    /// The connection is to close.
+    /// Asks the connection to close.
     pub(crate) fn close(&self, reason: CloseReason) {
-        self.change(|errands| {
-            errands.close.get_or_insert(reason);
+        self.change(|commands| {
+            commands.close.get_or_insert(reason);
         });
     }
 
-    /// Whom to wake when there is something to do.
+    /// Registers the waker to notify of new commands.
     pub(crate) fn register(&self, waker: &Waker) {
         self.waker.register(waker);
     }
 
-    /// What there is to do, if anything.
-    pub(crate) fn take(&self) -> Option<Errands> {
+    /// Takes the pending commands, if any.
+    pub(crate) fn take(&self) -> Option<Commands> {
         if !self.waiting.swap(false, Ordering::AcqRel) {
             return None;
         }
-        Some(std::mem::take(&mut *self.errands.lock().unwrap_or_else(PoisonError::into_inner)))
+        Some(std::mem::take(&mut *self.commands.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }

@@ -1,4 +1,4 @@
-//! Sessions of polling agents have no connection whose end could end them; silence does (CLOSE-8).
+//! Expires the sessions of polling agents. They have no connection to close, so a timeout ends them (CLOSE-8).
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use crate::agent::Disconnect;
 use crate::handler::Handler;
 use crate::server::Shared;
 
-/// Ends the sessions of pollers that were not heard for longer than the settings allow.
+/// Ends the sessions of polling agents that have been silent for longer than `poller_timeout`.
 pub(crate) fn sweep<H: Handler>(shared: &Arc<Shared<H>>) {
     let now = shared.clock.now();
     shared.agents.for_each(|agent| {
-        let silent = now.since(agent.heard()) > shared.settings.poller_timeout;
+        let silent = now.since(agent.last_seen()) > shared.settings.poller_timeout;
         if silent && agent.transport() == Transport::Http {
             shared.end(agent, Disconnect::Silent);
         }

@@ -1,4 +1,4 @@
-//! The PROXY protocol, versions 1 and 2, by which a TCP load balancer names its client.
+//! The PROXY protocol, versions 1 and 2, with which a TCP load balancer passes on the client's address.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -22,10 +22,10 @@ pub async fn read_header(stream: &mut TcpStream) -> io::Result<Option<SocketAddr
     loop {
         let length = stream.peek(&mut start).await?;
         match &start[..length] {
-            seen if seen.starts_with(V1) => return read_v1(stream).await,
+            peeked if peeked.starts_with(V1) => return read_v1(stream).await,
             V2 => return read_v2(stream).await,
-            // Peeking again would return at once.
-            seen @ [_, ..] if V1.starts_with(seen) || V2.starts_with(seen) => {
+            // Peeking again would return immediately.
+            peeked @ [_, ..] if V1.starts_with(peeked) || V2.starts_with(peeked) => {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
             _ => return Ok(None),
@@ -84,7 +84,8 @@ mod tests {
 
     use super::*;
 
-    /// The client that a header names. It is sent in two pieces, and what follows it must remain.
+    /// Returns the client address from a header. The header is sent in two pieces, and the data after it must stay
+    /// unread.
     async fn client(header: &[u8]) -> io::Result<Option<String>> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         let mut sender = TcpStream::connect(listener.local_addr()?).await?;

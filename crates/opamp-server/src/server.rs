@@ -1,4 +1,4 @@
-//! The server itself: what its connections share, and its beginning and end.
+//! The server: shared connection state, startup and shutdown.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -19,7 +19,7 @@ use crate::admission::Admission;
 use crate::agent::{Agent, CloseReason, Disconnect, Peer};
 use crate::agents::Agents;
 use crate::budget::Budget;
-use crate::carried::Carried;
+use crate::carried::OfferHistory;
 use crate::clock::Clock;
 use crate::fallback::{Fallback, FallbackBody};
 use crate::handler::Handler;
@@ -34,7 +34,7 @@ use crate::upload::{Upload, UploadRefusal, UploadSink};
 use crate::visit;
 use crate::websocket::Codec;
 
-/// An OpAMP server. Clones are the same server.
+/// An OpAMP server. Clones share the same state.
 pub struct Server<H: Handler> {
     shared: Arc<Shared<H>>,
 }
@@ -53,14 +53,14 @@ impl<H: Handler> std::fmt::Debug for Server<H> {
 
 type IsProxy = Box<dyn Fn(IpAddr) -> bool + Send + Sync>;
 
-/// What the connections of a server share.
+/// State shared by all connections of a server.
 pub(crate) struct Shared<H: Handler> {
     pub(crate) handler: H,
     pub(crate) settings: Settings,
     pub(crate) clock: Clock,
     pub(crate) agents: Agents<H>,
-    pub(crate) carried: Carried,
-    pub(crate) no_descriptor: Seldom,
+    pub(crate) offer_history: OfferHistory,
+    pub(crate) descriptor_warning: Seldom,
     pub(crate) traffic: Traffic,
     pub(crate) budget: Arc<Budget>,
     pub(crate) handshakes: Semaphore,
@@ -74,14 +74,14 @@ pub(crate) struct Shared<H: Handler> {
 }
 
 impl<H: Handler> Server<H> {
-    /// A server that asks `handler`.
+    /// Creates a server that calls `handler`.
     pub fn new(handler: H, settings: Settings) -> Self {
         let shared = Shared {
             handler,
             clock: Clock::start(),
             agents: Agents::new(),
-            carried: Carried::default(),
-            no_descriptor: Seldom::new(),
+            offer_history: OfferHistory::default(),
+            descriptor_warning: Seldom::new(),
             traffic: Traffic::default(),
             budget: Budget::new(settings.max_in_flight),
             handshakes: Semaphore::new(settings.max_handshakes),
@@ -144,11 +144,11 @@ impl<H: Handler> Server<H> {
         Self { shared }
     }
 
-    /// Accepts connections until `shutdown` resolves. Connections that are open then stay so: see
-    /// [`Self::close`]. Several listeners, also on several runtimes, may serve one server.
+    /// Accepts connections until `shutdown` resolves. Open connections stay open: see `Self::close`. Several listeners,
+    /// even on several runtimes, may serve one server.
     ///
     /// # Errors
-    /// When the listener breaks for good; running out of descriptors is waited out.
+    /// When the listener fails permanently. Running out of file descriptors is retried.
     pub async fn serve(
         &self,
         listener: TcpListener,
@@ -174,9 +174,9 @@ impl<H: Handler> Server<H> {
         &self.shared.agents
     }
 
-    /// Calls `visit` for each of these agents, on the runtime that serves its connection, and returns when all were
-    /// visited. The way to tell many agents something: see [`Agent::offer_config`]. Agents without a connection are
-    /// visited by the caller.
+    /// Calls `visit` for each of these agents on the runtime that serves its connection, and returns when all have been
+    /// visited. Use it to update many agents, for example with `Agent::offer_config`. Polling agents are visited on the
+    /// caller's task.
     pub async fn visit(
         &self,
         agents: Vec<Arc<Agent<H>>>,
@@ -185,7 +185,7 @@ impl<H: Handler> Server<H> {
         visit::all(agents, visit).await;
     }
 
-    /// What passed and what was refused so far.
+    /// Returns the traffic and refusal counters.
     pub fn traffic(&self) -> &Traffic {
         &self.shared.traffic
     }
@@ -195,13 +195,13 @@ impl<H: Handler> Server<H> {
         self.shared.sockets().len()
     }
 
-    /// The application.
+    /// Returns the handler.
     pub fn handler(&self) -> &H {
         &self.shared.handler
     }
 
-    /// Ends the session of one agent, whatever carries it: the connection and other agents on it stay as they are. If
-    /// the agent is heard again it must be admitted anew. To be rid of the connection as well, call [`Agent::close`].
+    /// Ends one agent's session, on any transport. The connection and its other agents are unaffected. If the agent
+    /// sends another message, it must be admitted again. To close the connection as well, call `Agent::close`.
     pub fn end(&self, agent: &Arc<Agent<H>>, reason: CloseReason) {
         self.shared.end(agent, Disconnect::Server(reason));
     }
@@ -216,8 +216,8 @@ impl<H: Handler> Server<H> {
         &self.shared.admission
     }
 
-    /// Stops admitting agents for good, and closes the WebSockets with 1001 at even intervals within `period`, so that
-    /// they do not all reconnect to other servers at once. Polling agents keep their sessions. Call [`Self::close`]
+    /// Permanently stops admitting agents, and closes the WebSockets with 1001 at even intervals within `period`, so
+    /// that they do not all reconnect to other servers at once. Polling agents keep their sessions. Call `Self::close`
     /// afterwards.
     pub async fn drain(&self, period: Duration) {
         self.shared.admission.start_draining();
@@ -261,7 +261,7 @@ impl<H: Handler> Shared<H> {
     pub(crate) fn fresh_uid(&self) -> InstanceUid {
         let mut random = [0; 10];
         if getrandom::fill(&mut random).is_err() {
-            // Without a source of randomness the clock must do: the value need only be unlikely to occur twice.
+            // Fall back to the clock. The value only needs to be unlikely to repeat.
             random[..8].copy_from_slice(&self.clock.now().0.to_be_bytes());
         }
         let wall = self.clock.wall(self.clock.now());
@@ -269,8 +269,8 @@ impl<H: Handler> Shared<H> {
         InstanceUid::generate(u64::try_from(millis).unwrap_or_default(), random)
     }
 
-    /// Ends a session, once.
-    pub(crate) fn end(&self, agent: &Arc<Agent<H>>, why: Disconnect) {
+    /// Ends a session. Idempotent.
+    pub(crate) fn end(&self, agent: &Arc<Agent<H>>, reason: Disconnect) {
         let now = self.clock.now();
         let (outbox, offer) = {
             let mut live = agent.lock();
@@ -281,22 +281,22 @@ impl<H: Handler> Shared<H> {
         };
         self.agents.remove(agent);
         if let Some(offer) = offer {
-            self.carried.put(agent.instance_uid(), offer, now);
+            self.offer_history.put(agent.instance_uid(), offer, now);
         }
-        match (why, outbox) {
+        match (reason, outbox) {
             (Disconnect::Moved, Some(outbox)) => outbox.close(CloseReason::Replaced),
-            // Its connection forgets it.
+            // Wake the connection so that it drops the agent.
             (Disconnect::Server(_), Some(outbox)) => outbox.push(agent.instance_uid()),
             _ => {}
         }
-        self.handler.disconnected(agent, why);
+        self.handler.disconnected(agent, reason);
     }
 
     fn sockets(&self) -> std::sync::MutexGuard<'_, HashMap<usize, Weak<Outbox>>> {
         self.sockets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A WebSocket is open.
+    /// Registers an open WebSocket.
     pub(crate) fn opened(&self, outbox: &Arc<Outbox>) {
         self.sockets().insert(Arc::as_ptr(outbox) as usize, Arc::downgrade(outbox));
         if *self.closing.borrow() {
@@ -304,7 +304,7 @@ impl<H: Handler> Shared<H> {
         }
     }
 
-    /// A WebSocket is closed.
+    /// Unregisters a closed WebSocket.
     pub(crate) fn closed(&self, outbox: &Arc<Outbox>) {
         self.sockets().remove(&(Arc::as_ptr(outbox) as usize));
     }
@@ -313,7 +313,7 @@ impl<H: Handler> Shared<H> {
         self.sockets().values().filter_map(Weak::upgrade).collect()
     }
 
-    /// Tells connections that carry plain requests that the server is going away.
+    /// Returns the shutdown signal for HTTP connections.
     pub(crate) fn closing(&self) -> watch::Receiver<bool> {
         self.closing.subscribe()
     }

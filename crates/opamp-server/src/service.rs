@@ -1,4 +1,4 @@
-//! One HTTP request: told apart by transport (HTTP-15, HTTP-16), authenticated, handed on.
+//! Routes one HTTP request: detects the transport (HTTP-15, HTTP-16), authenticates it and dispatches it.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -19,10 +19,10 @@ use crate::server::{Shared, Transport};
 use crate::traffic::Reason;
 use crate::websocket;
 
-/// The media type of plain requests and their answers (HTTP-14).
+/// The media type of plain HTTP requests and responses (HTTP-14).
 pub(crate) const PROTOBUF: HeaderValue = HeaderValue::from_static("application/x-protobuf");
 
-/// The OpAMP endpoint as a tower service. A [`Peer`] in the request's extensions tells where it came from.
+/// The OpAMP endpoint as a tower service. A `Peer` in the request's extensions identifies the remote end.
 pub struct OpampService<H: Handler> {
     shared: Arc<Shared<H>>,
     check_path: bool,
@@ -41,13 +41,13 @@ impl<H: Handler> std::fmt::Debug for OpampService<H> {
 }
 
 impl<H: Handler> OpampService<H> {
-    /// For an application that has its own paths.
+    /// Creates a service for an application that does its own routing.
     pub(crate) const fn mounted(shared: Arc<Shared<H>>) -> Self {
         Self { shared, check_path: false }
     }
 
-    /// For a listener of our own.
-    pub(crate) const fn at_its_path(shared: Arc<Shared<H>>) -> Self {
+    /// Creates a service that checks the path, for the built-in listener.
+    pub(crate) const fn with_path_check(shared: Arc<Shared<H>>) -> Self {
         Self { shared, check_path: true }
     }
 
@@ -56,21 +56,21 @@ impl<H: Handler> OpampService<H> {
         self.shared.fallback.get().filter(|fallback| path.starts_with(&fallback.prefix))
     }
 
-    /// Answers one request.
-    pub(crate) async fn answer<B>(self, request: Request<B>, peer: Arc<Peer>) -> Response<Full<Bytes>>
+    /// Handles one request.
+    pub(crate) async fn handle<B>(self, request: Request<B>, peer: Arc<Peer>) -> Response<Full<Bytes>>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: std::fmt::Display,
     {
         let shared = self.shared.clone();
-        let response = self.try_answer(request, peer).await;
+        let response = self.dispatch(request, peer).await;
         if let Some(reason) = Reason::of(response.status()) {
             shared.traffic.refused(reason).add(1);
         }
         response
     }
 
-    async fn try_answer<B>(self, mut request: Request<B>, peer: Arc<Peer>) -> Response<Full<Bytes>>
+    async fn dispatch<B>(self, mut request: Request<B>, peer: Arc<Peer>) -> Response<Full<Bytes>>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: std::fmt::Display,
@@ -124,12 +124,12 @@ where
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let service = self.clone();
         let peer = request.extensions_mut().remove::<Arc<Peer>>().unwrap_or_default();
-        Box::pin(async move { Ok(service.answer(request, peer).await) })
+        Box::pin(async move { Ok(service.handle(request, peer).await) })
     }
 }
 
-/// Whether a header holds a token, compared without case.
-fn lists(headers: &HeaderMap, name: header::HeaderName, token: &str) -> bool {
+/// Whether a header lists a token, ignoring case.
+fn has_token(headers: &HeaderMap, name: header::HeaderName, token: &str) -> bool {
     headers
         .get_all(name)
         .iter()
@@ -137,7 +137,7 @@ fn lists(headers: &HeaderMap, name: header::HeaderName, token: &str) -> bool {
         .any(|value| value.split(',').any(|item| item.trim().eq_ignore_ascii_case(token)))
 }
 
-/// The media type without its parameters is Protobuf's.
+/// Whether the media type, ignoring parameters, is Protobuf.
 fn is_protobuf(headers: &HeaderMap) -> bool {
     headers.get(header::CONTENT_TYPE).is_some_and(|value| {
         let value = value.as_bytes();
@@ -146,9 +146,9 @@ fn is_protobuf(headers: &HeaderMap) -> bool {
     })
 }
 
-/// HTTP-15 and HTTP-16, and a status of HTTP's own for what fits neither.
+/// Detects the transport (HTTP-15, HTTP-16). Other requests get the matching HTTP error.
 fn transport_of(method: &Method, headers: &HeaderMap) -> Result<Transport, Box<Response<Full<Bytes>>>> {
-    let refuse = |status, why: &str| Err(Box::new(text(status, why.to_owned())));
+    let refuse = |status, message: &str| Err(Box::new(text(status, message.to_owned())));
     if is_protobuf(headers) {
         return match *method {
             Method::POST => Ok(Transport::Http),
@@ -156,8 +156,8 @@ fn transport_of(method: &Method, headers: &HeaderMap) -> Result<Transport, Box<R
         };
     }
     let handshake = *method == Method::GET
-        && lists(headers, header::UPGRADE, "websocket")
-        && lists(headers, header::CONNECTION, "upgrade");
+        && has_token(headers, header::UPGRADE, "websocket")
+        && has_token(headers, header::CONNECTION, "upgrade");
     match *method {
         Method::GET if handshake => Ok(Transport::WebSocket),
         Method::GET => {
@@ -175,7 +175,7 @@ fn transport_of(method: &Method, headers: &HeaderMap) -> Result<Transport, Box<R
     }
 }
 
-/// A short answer for people.
+/// Builds a plain-text response.
 pub(crate) fn text(status: StatusCode, body: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(body + "\n")));
     *response.status_mut() = status;
@@ -184,7 +184,7 @@ pub(crate) fn text(status: StatusCode, body: String) -> Response<Full<Bytes>> {
     response
 }
 
-/// Seconds for `Retry-After`, rounded up so that nobody comes too early, and at least one.
+/// Formats `Retry-After` in seconds: at least one, and rounded up so that clients do not retry early.
 fn seconds(wait: Duration) -> HeaderValue {
     HeaderValue::from(wait.as_millis().div_ceil(1000).clamp(1, u128::from(u32::MAX)) as u64)
 }
@@ -196,9 +196,9 @@ pub(crate) fn unavailable(wait: Duration) -> Response<Full<Bytes>> {
     response
 }
 
-/// 401 with the challenge that HTTP demands (AUTH-3).
-pub(crate) fn unauthorized(why: String) -> Response<Full<Bytes>> {
-    let mut response = text(StatusCode::UNAUTHORIZED, why);
+/// 401 with the challenge that HTTP requires (AUTH-3).
+pub(crate) fn unauthorized(message: String) -> Response<Full<Bytes>> {
+    let mut response = text(StatusCode::UNAUTHORIZED, message);
     let challenge = HeaderValue::from_static("Bearer realm=\"OpAMP\"");
     response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
     response
@@ -206,8 +206,8 @@ pub(crate) fn unauthorized(why: String) -> Response<Full<Bytes>> {
 
 fn refuse(refusal: Refusal) -> Response<Full<Bytes>> {
     match refusal {
-        Refusal::Unauthorized(why) => unauthorized(why),
-        Refusal::Forbidden(why) => text(StatusCode::FORBIDDEN, why),
+        Refusal::Unauthorized(message) => unauthorized(message),
+        Refusal::Forbidden(message) => text(StatusCode::FORBIDDEN, message),
         Refusal::Unavailable(wait) => unavailable(wait),
         Refusal::TooMany(wait) => {
             let mut response = text(StatusCode::TOO_MANY_REQUESTS, "too many requests".into());

@@ -1,4 +1,4 @@
-//! What an operator of a server can set, each with the default that suits a fleet on the internet.
+//! Server settings. The defaults suit a fleet that connects over the internet.
 
 use std::time::Duration;
 
@@ -13,31 +13,31 @@ pub struct Settings {
     pub path: String,
     /// Largest message, after decompression. A longer one is refused with 413 or close code 1009.
     pub max_message: MessageLimit,
-    /// How many bytes may be received and decoded at once, over all connections. Small messages are free.
+    /// Maximum bytes being received and decoded at once, across all connections. Small messages are not counted.
     pub max_in_flight: usize,
     /// How many agents one connection may carry (UID-13).
     pub max_agents_per_connection: usize,
-    /// After how much silence a WebSocket is pinged; spread by a tenth either way. Traffic is as good as a pong.
-    /// Keep it well below 60 s, the usual idle timeout of load balancers.
+    /// Idle time before a WebSocket is pinged, with 10% jitter. Any traffic counts as a pong. Keep it well below 60 s,
+    /// the usual idle timeout of load balancers.
     pub ping_after: Duration,
-    /// How many pings may go unanswered, each for as long as `ping_after`.
+    /// Number of pings that may go unanswered. Each waits for `ping_after`.
     pub missed_pings: u32,
-    /// How long a peer may take to accept what is written before it is dropped.
+    /// Timeout for a write, after which the peer is dropped.
     pub write_timeout: Duration,
     /// How long an unused HTTP connection stays open: well above any usual polling interval (S1).
     pub keep_alive: Duration,
-    /// How long a new connection may take for TLS, and again for its first request.
+    /// Timeout for a new connection's TLS handshake, and again for its first request.
     pub first_request: Duration,
-    /// After how much silence the session of a polling agent ends (CLOSE-8).
+    /// Idle time after which a polling agent's session ends (CLOSE-8).
     pub poller_timeout: Duration,
-    /// How long the old connection of an instance_uid may take to prove that it is alive when a new one appears.
+    /// Timeout for the liveness probe of an instance_uid's old connection when a new one appears.
     pub probe_timeout: Duration,
-    /// How many TLS handshakes are computed at once; each costs a third of a millisecond of a core.
+    /// Maximum number of TLS handshakes computed concurrently. Each takes a third of a millisecond of CPU time.
     pub max_handshakes: usize,
     /// Whether permessage-deflate is accepted when a client offers it. It costs memory for each message that is
     /// being compressed, not for each connection.
     pub deflate: bool,
-    /// What all sessions share.
+    /// Settings shared by all sessions.
     pub session: SessionSettings,
 }
 

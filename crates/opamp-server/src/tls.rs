@@ -16,13 +16,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-/// The most bytes of one read: a whole record.
-const READ: usize = 17 * 1024;
-/// The most plaintext of one write.
-const WRITE: usize = 64 * 1024;
+/// Maximum bytes per read: one whole record.
+const MAX_READ: usize = 17 * 1024;
+/// Maximum plaintext per write.
+const MAX_WRITE: usize = 64 * 1024;
 /// Enough for the headers and tags of one write, so that it is rarely encrypted twice.
 const OVERHEAD: usize = 128;
-/// The most bytes of an incomplete record or handshake message.
+/// Maximum size of an incomplete record or handshake message.
 const MAX_PARTIAL: usize = 80 * 1024;
 
 pub(crate) struct TlsStream {
@@ -46,8 +46,8 @@ enum Outgoing<'a> {
 }
 
 impl TlsStream {
-    /// Performs the handshake. A permit is held only while there is something to compute: peers that begin a handshake
-    /// and fall silent would otherwise take them all.
+    /// Performs the handshake. A permit is held only during computation, since peers that stall mid-handshake would
+    /// otherwise take them all.
     pub(crate) async fn accept(
         tcp: TcpStream,
         config: Arc<ServerConfig>,
@@ -66,21 +66,21 @@ impl TlsStream {
         Ok(stream)
     }
 
-    /// The client's own certificate.
+    /// Returns the client's leaf certificate.
     pub(crate) fn peer_certificate(&self) -> Option<&[u8]> {
         Some(self.tls.peer_certificates()?.first()?)
     }
 
     /// Reads from the socket once, and processes every complete record.
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut space = [MaybeUninit::uninit(); READ];
+        let mut space = [MaybeUninit::uninit(); MAX_READ];
         let mut read = ReadBuf::uninit(&mut space);
         ready!(Pin::new(&mut self.tcp).poll_read(cx, &mut read))?;
         if read.filled().is_empty() || self.peer_closed {
             return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
         }
         let result = self.process(read.filled_mut(), None);
-        // An alert or a session ticket. What does not fit leaves with the next write.
+        // Send any alert or session ticket. Whatever does not fit goes out with the next write.
         let _ = self.poll_send(cx);
         Poll::Ready(result)
     }
@@ -112,7 +112,8 @@ impl TlsStream {
         if partial.len() > MAX_PARTIAL {
             return Err(io::Error::other("the TLS handshake message is too large"));
         }
-        (self.partial, self.failed) = (partial, false);
+        self.partial = partial;
+        self.failed = false;
         Ok(())
     }
 
@@ -120,7 +121,7 @@ impl TlsStream {
     fn drive(&mut self, input: &mut [u8], outgoing: Option<Outgoing<'_>>) -> io::Result<usize> {
         let (mut used, mut failure) = (0, None);
         loop {
-            // After a failure, only the alert is taken.
+            // After a failure, only the alert is still processed.
             if let Some(error) = failure.take_if(|_| !self.tls.wants_write()) {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
@@ -163,7 +164,7 @@ impl TlsStream {
     }
 }
 
-/// Appends the records that `encode` writes. Its error is the room that it needs.
+/// Appends the records that `encode` writes. Its error is the buffer size that it needs.
 fn append(
     buffer: &mut BytesMut,
     estimate: usize,
@@ -179,7 +180,7 @@ fn append(
     written.map(drop).map_err(|_| io::Error::other("cannot encode a TLS record"))
 }
 
-/// Frees a buffer with its last byte.
+/// Advances a buffer, and frees it once it is empty.
 fn consume(buffer: &mut BytesMut, count: usize) {
     buffer.advance(count);
     if buffer.is_empty() {
@@ -211,7 +212,7 @@ impl AsyncWrite for TlsStream {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
         ready!(self.poll_send(cx))?;
-        let data = &buf[..buf.len().min(WRITE)];
+        let data = &buf[..buf.len().min(MAX_WRITE)];
         self.process(&mut [], Some(Outgoing::Data(data)))?;
         let _ = self.poll_send(cx)?;
         Poll::Ready(Ok(data.len()))
@@ -223,11 +224,11 @@ impl AsyncWrite for TlsStream {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if let Some(first) = bufs.first().filter(|it| bufs.len() == 1 || it.len() >= READ) {
+        if let Some(first) = bufs.first().filter(|it| bufs.len() == 1 || it.len() >= MAX_READ) {
             return self.poll_write(cx, first);
         }
         let mut joined = Vec::new();
-        bufs.iter().for_each(|it| joined.extend_from_slice(&it[..it.len().min(WRITE - joined.len())]));
+        bufs.iter().for_each(|it| joined.extend_from_slice(&it[..it.len().min(MAX_WRITE - joined.len())]));
         self.poll_write(cx, &joined)
     }
 

@@ -1,17 +1,17 @@
-//! Counters of what passes and of what is refused, for whoever watches the server. One atomic addition each, on the
-//! way of every message; nothing is looked up and nothing is locked.
+//! Traffic and refusal counters for monitoring. Each update is one atomic addition on the message path, with no lookups
+//! or locks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use http::StatusCode;
 use opamp_proto::server::Transport;
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
 impl Count {
-    /// How often it was counted since the server was made.
+    /// Returns the count since the server was created.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -21,18 +21,18 @@ impl Count {
     }
 }
 
-/// What passed over one transport. Bytes are those of messages, unpacked and without frames and headers of HTTP.
+/// Counters for one transport. Byte counts cover uncompressed messages, without framing or HTTP headers.
 #[derive(Debug, Default)]
 pub struct Flow {
-    /// Messages that came.
+    /// Messages received.
     pub messages_in: Count,
-    /// Their bytes.
+    /// Bytes received.
     pub bytes_in: Count,
-    /// Messages that left.
+    /// Messages sent.
     pub messages_out: Count,
-    /// Their bytes.
+    /// Bytes sent.
     pub bytes_out: Count,
-    /// Messages that changed what is known of an agent.
+    /// Messages that changed an agent's state.
     pub reports: Count,
     /// Messages that were processed and changed nothing.
     pub heartbeats: Count,
@@ -49,25 +49,25 @@ impl Flow {
         self.bytes_out.add(bytes);
     }
 
-    pub(crate) fn processed(&self, is_news: bool) {
-        if is_news { self.reports.add(1) } else { self.heartbeats.add(1) }
+    pub(crate) fn processed(&self, has_changes: bool) {
+        if has_changes { self.reports.add(1) } else { self.heartbeats.add(1) }
     }
 }
 
-/// Why something was refused.
+/// Why a request or message was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// No credential, or not one that is good for this agent.
+    /// The credential is missing, or not valid for this agent.
     Unauthorized,
-    /// A good credential that is not for this.
+    /// The credential is valid but not authorised.
     Forbidden,
     /// A message that cannot be processed: BAD_REQUEST.
     BadRequest,
     /// A message over the limit.
     TooLarge,
-    /// Too much to do: UNAVAILABLE, 503 or 429.
+    /// Overload: UNAVAILABLE, 503 or 429.
     Busy,
-    /// A request that is no OpAMP.
+    /// The request is not OpAMP.
     NotOpamp,
 }
 
@@ -76,7 +76,7 @@ impl Reason {
     pub const ALL: [Self; 6] =
         [Self::Unauthorized, Self::Forbidden, Self::BadRequest, Self::TooLarge, Self::Busy, Self::NotOpamp];
 
-    /// A word for it, for a label.
+    /// Returns the metric label value.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Unauthorized => "unauthorized",
@@ -88,7 +88,7 @@ impl Reason {
         }
     }
 
-    /// What a status of HTTP says, if it refuses.
+    /// Maps an HTTP error status to a reason.
     pub(crate) fn of(status: StatusCode) -> Option<Self> {
         match status {
             StatusCode::UNAUTHORIZED => Some(Self::Unauthorized),
@@ -110,7 +110,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// What passed over a transport.
+    /// Returns the counters of a transport.
     pub const fn over(&self, transport: Transport) -> &Flow {
         match transport {
             Transport::WebSocket => &self.websocket,
@@ -118,7 +118,7 @@ impl Traffic {
         }
     }
 
-    /// How often something was refused.
+    /// Returns the refusal counter for a reason.
     pub const fn refused(&self, reason: Reason) -> &Count {
         &self.refused[reason as usize]
     }

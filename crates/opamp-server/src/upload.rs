@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 
-use crate::budget::Held;
+use crate::budget::Reservation;
 use crate::handler::Handler;
 use crate::server::Shared;
 use crate::service::{PROTOBUF, text};
@@ -46,16 +46,16 @@ where
     }
     let sink = match (upload.accept)(&crate::Server::of(shared.clone()), &head.headers) {
         Ok(sink) => sink,
-        Err((status, why)) => return text(status, why.into()),
+        Err((status, message)) => return text(status, message.into()),
     };
-    let mut held = Held::nothing(shared.budget.clone());
-    match crate::http::read(&head.headers, body, upload.limit, &mut held).await.map(sink) {
+    let mut reservation = Reservation::empty(shared.budget.clone());
+    match crate::http::read(&head.headers, body, upload.limit, &mut reservation).await.map(sink) {
         Ok(Ok(())) => {
             let mut response = Response::default();
             response.headers_mut().insert(http::header::CONTENT_TYPE, PROTOBUF);
             response
         }
-        Ok(Err((status, why))) => text(status, why.into()),
+        Ok(Err((status, message))) => text(status, message.into()),
         Err(response) => *response,
     }
 }

@@ -1,5 +1,5 @@
-//! Visits of many agents, each on the runtime that serves its connection. Whoever told them something from elsewhere
-//! would wake that runtime once for each of them, which costs a system call and a lock: more than what they are told.
+//! Visits many agents, each on the runtime that serves its connection. Updating them from another thread would wake
+//! that runtime once per agent, at the cost of a system call and a lock, which is more than the update itself.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,43 +10,45 @@ use tokio::task::yield_now;
 use crate::agent::Agent;
 use crate::handler::Handler;
 
-/// Agents that are visited before other tasks get their turn.
-const AT_ONCE: usize = 256;
+/// Number of agents visited before yielding to other tasks.
+const BATCH_SIZE: usize = 256;
 
-type Live<H> = Vec<Arc<Agent<H>>>;
+type AgentList<H> = Vec<Arc<Agent<H>>>;
 
-/// Visits all of them, those of different runtimes at the same time.
-pub(crate) async fn all<H, F>(agents: Live<H>, visit: F)
+/// Visits all agents. Different runtimes proceed concurrently.
+pub(crate) async fn all<H, F>(agents: AgentList<H>, visit: F)
 where
     H: Handler,
     F: Fn(&Arc<Agent<H>>) + Clone + Send + 'static,
 {
-    let (homes, pollers) = by_home(agents);
-    let rounds: Vec<_> =
-        homes.into_iter().map(|(home, agents)| home.spawn(walk(agents, visit.clone()))).collect();
+    let (runtimes, pollers) = group_by_runtime(agents);
+    let tasks: Vec<_> =
+        runtimes.into_iter().map(|(runtime, agents)| runtime.spawn(walk(agents, visit.clone()))).collect();
     walk(pollers, visit).await;
-    for round in rounds {
-        // A runtime that ends takes its connections with it: nobody is left to be visited there.
-        let _ = round.await;
+    for task in tasks {
+        // If a runtime has shut down, its connections are gone and there is nothing left to visit.
+        let _ = task.await;
     }
 }
 
-async fn walk<H: Handler>(agents: Live<H>, visit: impl Fn(&Arc<Agent<H>>)) {
-    for some in agents.chunks(AT_ONCE) {
-        some.iter().for_each(&visit);
+async fn walk<H: Handler>(agents: AgentList<H>, visit: impl Fn(&Arc<Agent<H>>)) {
+    for batch in agents.chunks(BATCH_SIZE) {
+        batch.iter().for_each(&visit);
         yield_now().await;
     }
 }
 
-/// The agents of each runtime, and those that have no connection.
-fn by_home<H: Handler>(agents: Live<H>) -> (Vec<(Handle, Live<H>)>, Live<H>) {
-    let mut homes: HashMap<Id, (Handle, Live<H>)> = HashMap::new();
+/// Groups agents by runtime, and returns those without a connection separately.
+fn group_by_runtime<H: Handler>(agents: AgentList<H>) -> (Vec<(Handle, AgentList<H>)>, AgentList<H>) {
+    let mut runtimes: HashMap<Id, (Handle, AgentList<H>)> = HashMap::new();
     let mut pollers = Vec::new();
     for agent in agents {
-        match agent.home() {
-            Some(home) => homes.entry(home.id()).or_insert_with(|| (home, Vec::new())).1.push(agent),
+        match agent.runtime() {
+            Some(runtime) => {
+                runtimes.entry(runtime.id()).or_insert_with(|| (runtime, Vec::new())).1.push(agent)
+            }
             None => pollers.push(agent),
         }
     }
-    (homes.into_values().collect(), pollers)
+    (runtimes.into_values().collect(), pollers)
 }

@@ -1,5 +1,5 @@
-//! The WebSocket transport: the upgrade, and one task for each connection that reads, answers, pushes, pings and
-//! closes (WS-1 to WS-14, CLOSE-4). The codec behind it is named in [`ws`] only.
+//! The WebSocket transport: the upgrade, and one task per connection that reads, replies, pushes, pings and closes
+//! (WS-1 to WS-14, CLOSE-4). Only `ws` depends on the underlying codec.
 
 mod connection;
 mod liveness;
@@ -19,7 +19,7 @@ use crate::handler::Handler;
 use crate::server::Shared;
 use crate::service::text;
 
-/// Answers the handshake; the connection goes on in a task of its own.
+/// Completes the handshake. The connection continues in its own task.
 pub(crate) fn upgrade<H: Handler, B>(
     shared: Arc<Shared<H>>,
     principal: H::Principal,
@@ -28,8 +28,8 @@ pub(crate) fn upgrade<H: Handler, B>(
 ) -> Response<Full<Bytes>> {
     let handshake = match ws::Handshake::read(request, &shared.codec) {
         Ok(handshake) => handshake,
-        Err(why) => {
-            return text(StatusCode::BAD_REQUEST, format!("invalid WebSocket handshake: {why}"));
+        Err(error) => {
+            return text(StatusCode::BAD_REQUEST, format!("invalid WebSocket handshake: {error}"));
         }
     };
     let upgrade = hyper::upgrade::on(request);

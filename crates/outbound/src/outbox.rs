@@ -1,5 +1,5 @@
-//! Frames on their way into a WebSocket, and how one ends. A frame is queued at once and written as the peer takes it, so
-//! that reading never waits for writing.
+//! The WebSocket send queue and close handling. Frames are queued immediately and written as the peer accepts them, so
+//! reading never blocks on writing.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -11,42 +11,42 @@ use futures_util::Sink;
 use tokio::io::{AsyncRead, AsyncWrite};
 use yawc::{Frame, WebSocket, WebSocketError};
 
-/// How long the last frames of a connection may take.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+/// Timeout for writing the final frames of a connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What is queued for one connection.
+/// The send queue of one connection.
 #[derive(Default)]
 pub struct Outbox {
-    /// Frames, and whether it is reported when they are sent.
-    waiting: VecDeque<(Frame, bool)>,
-    /// Reported ones in the socket's buffer, not flushed yet.
+    /// Queued frames, each with its `report` flag.
+    queue: VecDeque<(Frame, bool)>,
+    /// Number of `report` frames that are in the socket's buffer but not yet flushed.
     unflushed: u32,
     flushing: bool,
 }
 
 impl Outbox {
-    /// Queues a frame. `report`: [`poll`](Self::poll) says when it is sent.
+    /// Queues a frame. If `report` is set, `poll` signals when it has been sent.
     pub fn push(&mut self, frame: Frame, report: bool) {
-        self.waiting.push_back((frame, report));
+        self.queue.push_back((frame, report));
     }
 
-    /// Moves what is queued into the socket; the task is woken when more of it can be. `Ok(true)`: a frame that is
-    /// reported is on its way, once for each of them; call again then.
+    /// Writes queued frames to the socket, and wakes the task when more can be written. Returns `Ok(true)` once for
+    /// each `report` frame that has been sent; call it again in that case.
     ///
     /// # Errors
-    /// When the connection broke.
+    /// Fails if the connection is broken.
     pub fn poll<S: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
         socket: &mut WebSocket<S>,
         cx: &mut Context<'_>,
     ) -> Result<bool, WebSocketError> {
         let mut socket = Pin::new(socket);
-        while !self.waiting.is_empty() {
+        while !self.queue.is_empty() {
             match socket.as_mut().poll_ready(cx)? {
                 Poll::Pending => return Ok(false),
                 Poll::Ready(()) => {}
             }
-            if let Some((frame, report)) = self.waiting.pop_front() {
+            if let Some((frame, report)) = self.queue.pop_front() {
                 socket.as_mut().start_send(frame)?;
                 self.flushing = true;
                 self.unflushed += u32::from(report);
@@ -61,18 +61,18 @@ impl Outbox {
     }
 }
 
-/// Writes what is left of a connection on which the peer broke a rule, the library's own Close frame too.
-pub async fn last_words<S: AsyncRead + AsyncWrite + Unpin>(socket: &mut WebSocket<S>) {
+/// Flushes the remaining frames after a protocol error by the peer, including the library's own Close frame.
+pub async fn flush_after_error<S: AsyncRead + AsyncWrite + Unpin>(socket: &mut WebSocket<S>) {
     let flush = async {
         let _ = poll_fn(|cx| Pin::new(&mut *socket).poll_flush(cx)).await;
         // Another poll after an error is what writes the library's own Close frame.
         let _ = poll_fn(|cx| socket.poll_next_frame(cx)).await;
     };
-    let _ = tokio::time::timeout(LAST_WORDS, flush).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, flush).await;
 }
 
-/// Completes the closing procedure after the peer's Close frame.
+/// Completes the closing handshake after the peer's Close frame.
 pub async fn finish<S: AsyncRead + AsyncWrite + Unpin>(socket: &mut WebSocket<S>) {
     let close = poll_fn(|cx| Pin::new(&mut *socket).poll_close(cx));
-    let _ = tokio::time::timeout(LAST_WORDS, close).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, close).await;
 }

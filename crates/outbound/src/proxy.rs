@@ -92,7 +92,8 @@ impl Proxy {
     /// When the proxy is unreachable or refuses; the message names it.
     pub async fn connect_socks(&self) -> Result<tokio::net::TcpStream, String> {
         let ((host, port), target) = (self.address(), &self.target);
-        let failed = |why: String| format!("cannot reach {target} through SOCKS5 proxy {host}:{port}: {why}");
+        let failed =
+            |reason: String| format!("cannot reach {target} through SOCKS5 proxy {host}:{port}: {reason}");
         let uri = |authority: &str| {
             format!("http://{authority}").parse::<http::Uri>().map_err(|error| failed(error.to_string()))
         };
@@ -127,7 +128,8 @@ impl Proxy {
     ) -> Result<S, String> {
         let ((host, port), target) = (self.address(), &self.target);
         let (source, hint) = if self.from_env { ("HTTPS_PROXY", ", or set NO_PROXY") } else { ("proxy", "") };
-        let failed = |why: String| format!("cannot reach {target} through {source} {host}:{port}: {why}");
+        let failed =
+            |reason: String| format!("cannot reach {target} through {source} {host}:{port}: {reason}");
         let mut stream = connected.map_err(failed)?;
         let credentials = self.intercept.basic_auth().and_then(|value| value.to_str().ok());
         let credentials = credentials.filter(|_| !self.headers.contains_key(PROXY_AUTHORIZATION));
@@ -191,11 +193,11 @@ mod tests {
     #[tokio::test]
     async fn a_tunnel_starts_after_the_response_head_and_a_refusal_names_its_status() {
         let proxy = Proxy::select("http://u:p@proxy.example:3128", "", "cp.example", 443).unwrap().unwrap();
-        let answering = |text: &'static str| Ok(tokio::io::join(text.as_bytes(), Vec::new()));
-        let (rest, sent) = proxy.tunnel(answering("HTTP/1.1 200 OK\r\n\r\ntls")).await.unwrap().into_inner();
+        let responding = |text: &'static str| Ok(tokio::io::join(text.as_bytes(), Vec::new()));
+        let (rest, sent) = proxy.tunnel(responding("HTTP/1.1 200 OK\r\n\r\ntls")).await.unwrap().into_inner();
         assert_eq!(rest, b"tls");
         assert_eq!(sent, b"CONNECT cp.example:443 HTTP/1.1\r\nHost: cp.example:443\r\nProxy-Authorization: Basic dTpw\r\n\r\n");
-        let error = proxy.tunnel(answering("HTTP/1.1 403 Forbidden\r\n\r\n")).await.unwrap_err();
+        let error = proxy.tunnel(responding("HTTP/1.1 403 Forbidden\r\n\r\n")).await.unwrap_err();
         assert!(error.contains("proxy.example:3128: status 403"), "{error}");
     }
 }

@@ -1,5 +1,5 @@
-//! Which servers a client believes. Whom it believes is a [`Judge`]'s to say; that the server holds the key of the
-//! certificate that it shows is proved here, for each of them.
+//! TLS trust configuration for clients. A `TrustPolicy` decides which server certificates to accept. Handshake
+//! signatures, which prove possession of the key, are verified here for every policy.
 
 use std::fmt;
 use std::io;
@@ -16,49 +16,49 @@ use rustls::{
 };
 use sha2::{Digest, Sha256};
 
-/// Says of a server whether it is believed.
-pub trait Judge: fmt::Debug + Send + Sync + 'static {
-    /// Looks at what a server shows.
+/// Decides whether to trust a server's certificate.
+pub trait TrustPolicy: fmt::Debug + Send + Sync + 'static {
+    /// Verifies the certificates that a server presented.
     ///
     /// # Errors
-    /// Why it is not believed; [`refused`] makes one in words for people.
-    fn judge(&self, shown: &Shown<'_>) -> Result<(), Error>;
+    /// The reason for the rejection. Use `certificate_error` for a human-readable one.
+    fn verify_chain(&self, presented: &PresentedChain<'_>) -> Result<(), Error>;
 
-    /// The `subjectPublicKey` of a certificate that the judge accepts and rustls cannot parse.
+    /// The `subjectPublicKey` of a certificate that the policy accepts but rustls cannot parse.
     fn public_key(&self, _leaf: &CertificateDer<'_>) -> Option<Vec<u8>> {
         None
     }
 }
 
-/// What a server shows, and to whom.
+/// The certificate chain that a server presented, and the name to verify it against.
 #[derive(Debug)]
-pub struct Shown<'a> {
-    /// Its own certificate.
+pub struct PresentedChain<'a> {
+    /// The end-entity certificate.
     pub leaf: &'a CertificateDer<'a>,
-    /// Those that shall lead from its own to an authority, in the order of the handshake.
+    /// Intermediate certificates, in handshake order.
     pub intermediates: &'a [CertificateDer<'a>],
-    /// The name by which it was called.
+    /// The server name that the client connected to.
     pub name: &'a ServerName<'a>,
     ocsp: &'a [u8],
     now: UnixTime,
 }
 
-impl Shown<'_> {
-    /// All certificates, the server's own first.
+impl PresentedChain<'_> {
+    /// All certificates, leaf first.
     pub fn chain(&self) -> impl Iterator<Item = &CertificateDer<'_>> {
         std::iter::once(self.leaf).chain(self.intermediates)
     }
 }
 
-/// Certificate authorities.
+/// A set of trusted root CAs.
 #[derive(Debug, Clone)]
-pub struct Authorities(Arc<WebPkiServerVerifier>);
+pub struct TrustedRoots(Arc<WebPkiServerVerifier>);
 
-impl Authorities {
-    /// These and no others.
+impl TrustedRoots {
+    /// Trusts only `roots`.
     ///
     /// # Errors
-    /// When there is none.
+    /// Fails if `roots` is empty.
     pub fn new(roots: RootCertStore) -> Result<Self, Error> {
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider())
             .build()
@@ -66,27 +66,27 @@ impl Authorities {
             .map_err(|error| Error::General(error.to_string()))
     }
 
-    /// Whether what is shown leads to one of them, now and for that name.
+    /// Verifies that the chain leads to one of the roots and is valid for the server name at the current time.
     ///
     /// # Errors
-    /// What is wrong with it.
-    pub fn vouch(&self, shown: &Shown<'_>) -> Result<(), Error> {
-        let Shown { leaf, intermediates, name, ocsp, now } = shown;
+    /// The verification error.
+    pub fn verify(&self, presented: &PresentedChain<'_>) -> Result<(), Error> {
+        let PresentedChain { leaf, intermediates, name, ocsp, now } = presented;
         self.0.verify_server_cert(leaf, intermediates, name, ocsp, *now).map(|_| ())
     }
 }
 
-/// SHA-256 of a certificate's public key (its SubjectPublicKeyInfo), which outlives the renewal of the certificate; `None`
-/// when it is no certificate.
+/// SHA-256 of a certificate's SubjectPublicKeyInfo, which survives certificate renewal. `None` if the certificate
+/// cannot be parsed.
 pub fn spki_sha256(certificate: &CertificateDer<'_>) -> Option<[u8; 32]> {
     let parsed = ParsedCertificate::try_from(certificate).ok()?;
     Some(Sha256::digest(parsed.subject_public_key_info()).into())
 }
 
-/// Adds those certificates to the roots whose key is one of the pinned.
+/// Adds the candidates whose public key is pinned to `roots`.
 ///
 /// # Errors
-/// When a certificate with such a key is no authority.
+/// Fails if such a certificate is not a valid trust anchor.
 pub fn add_pinned<'a>(
     roots: &mut RootCertStore,
     pins: &[[u8; 32]],
@@ -100,12 +100,12 @@ pub fn add_pinned<'a>(
     Ok(())
 }
 
-/// TLS settings of a client that believes whom the judge believes; its own certificate, if it has one, comes next.
+/// Starts a TLS client configuration that verifies servers with `policy`. The caller sets the client certificate next.
 ///
 /// # Errors
-/// When the cryptography has no cipher for any version of the protocol.
-pub fn client(judge: impl Judge) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    client_with_suites(judge, None)
+/// Fails if the crypto provider has no cipher suite for any TLS version.
+pub fn client(policy: impl TrustPolicy) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
+    client_with_suites(policy, None)
 }
 
 /// Like [`client`], limited to these cipher suites and thereby to their TLS versions.
@@ -113,14 +113,14 @@ pub fn client(judge: impl Judge) -> Result<ConfigBuilder<ClientConfig, WantsClie
 /// # Errors
 /// When no suite is usable.
 pub fn client_with_suites(
-    judge: impl Judge,
+    policy: impl TrustPolicy,
     suites: Option<&[rustls::CipherSuite]>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let mut provider = provider();
     if let Some(suites) = suites {
         Arc::make_mut(&mut provider).cipher_suites.retain(|suite| suites.contains(&suite.suite()));
     }
-    let verifier = Arc::new(Verifier { judge, provider: provider.clone() });
+    let verifier = Arc::new(Verifier { policy, provider: provider.clone() });
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
 }
@@ -131,7 +131,7 @@ fn provider() -> Arc<CryptoProvider> {
 
 #[derive(Debug)]
 struct Verifier<J> {
-    judge: J,
+    policy: J,
     provider: Arc<CryptoProvider>,
 }
 
@@ -151,7 +151,7 @@ impl<J> Verifier<J> {
     }
 }
 
-impl<J: Judge> ServerCertVerifier for Verifier<J> {
+impl<J: TrustPolicy> ServerCertVerifier for Verifier<J> {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -160,7 +160,7 @@ impl<J: Judge> ServerCertVerifier for Verifier<J> {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.judge.judge(&Shown { leaf, intermediates, name, ocsp, now })?;
+        self.policy.verify_chain(&PresentedChain { leaf, intermediates, name, ocsp, now })?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -170,7 +170,7 @@ impl<J: Judge> ServerCertVerifier for Verifier<J> {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        if let Some(key) = self.judge.public_key(certificate) {
+        if let Some(key) = self.policy.public_key(certificate) {
             return self.verify_with_key(message, &key, signature);
         }
         let algorithms = &self.provider.signature_verification_algorithms;
@@ -183,7 +183,7 @@ impl<J: Judge> ServerCertVerifier for Verifier<J> {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        if let Some(key) = self.judge.public_key(certificate) {
+        if let Some(key) = self.policy.public_key(certificate) {
             return self.verify_with_key(message, &key, signature);
         }
         let algorithms = &self.provider.signature_verification_algorithms;
@@ -195,33 +195,33 @@ impl<J: Judge> ServerCertVerifier for Verifier<J> {
     }
 }
 
-/// Why a certificate was refused, in words for people.
+/// A certificate rejection with a human-readable message.
 #[derive(Debug)]
-struct Refused(String);
+struct Rejection(String);
 
-impl fmt::Display for Refused {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Refused {}
+impl std::error::Error for Rejection {}
 
-/// A refusal in words for people.
-pub fn refused(words: impl Into<String>) -> Error {
-    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Refused(words.into())))))
+/// Creates a certificate error with a human-readable message.
+pub fn certificate_error(message: impl Into<String>) -> Error {
+    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Rejection(message.into())))))
 }
 
-/// The TLS error within one of input and output.
+/// Extracts the TLS error wrapped in an I/O error.
 pub fn cause(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// The words of a refusal that was made by [`refused`].
-pub fn refusal(error: &Error) -> Option<&str> {
+/// Returns the message of an error created by `certificate_error`.
+pub fn certificate_error_message(error: &Error) -> Option<&str> {
     match error {
         Error::InvalidCertificate(CertificateError::Other(other)) => {
-            other.0.downcast_ref::<Refused>().map(|refused| refused.0.as_str())
+            other.0.downcast_ref::<Rejection>().map(|rejection| rejection.0.as_str())
         }
         _ => None,
     }

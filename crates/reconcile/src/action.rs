@@ -1,5 +1,5 @@
-//! What a driver can be asked to do. An action names things by their identifiers and holds no content, so that a plan can
-//! be printed; whoever does it looks the content up in the desired state that the plan was made from.
+//! Actions for the drivers. An action holds identifiers but no content, so a plan is safe to print. The executor looks
+//! up the content in the desired state that the plan was computed from.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -9,100 +9,86 @@ use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
 /// One call to the engine or the file system.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Action {
-    /// Makes a network. It is never changed afterwards (R35).
+    /// Creates a network. Networks are immutable (R35).
     CreateNetwork {
-        /// Which of the state.
         network: NetworkId,
-        /// The engine's name.
+        /// Network name in the engine.
         name: String,
     },
-    /// Removes a network of ours that nothing uses.
+    /// Removes an unused managed network.
     RemoveNetwork {
-        /// The engine's name.
+        /// Network name in the engine.
         name: String,
     },
-    /// Makes a volume.
+    /// Creates a volume.
     CreateVolume {
-        /// Which of the state.
         volume: VolumeId,
-        /// The engine's name.
+        /// Volume name in the engine.
         name: String,
     },
-    /// Brings the uploaded files in a volume up to date. What containers wrote stays.
-    SyncUploads {
-        /// Which of the state.
-        volume: VolumeId,
-    },
-    /// Deletes a volume and all that is in it. Only ever with a confirmation (R43).
+    /// Updates the uploaded files in a volume. Files that containers wrote are kept.
+    SyncUploads { volume: VolumeId },
+    /// Deletes a volume and its data. Always requires confirmation (R43).
     DeleteVolume {
-        /// The engine's name.
+        /// Volume name in the engine.
         name: String,
     },
     /// Writes a file.
-    WriteFile {
-        /// Which of the state.
-        file: FileId,
-    },
-    /// Removes a file that no replica sees any more.
-    RemoveFile {
-        /// Which.
-        file: FileId,
-    },
-    /// Fetches an image.
+    WriteFile { file: FileId },
+    /// Removes a file that no replica mounts.
+    RemoveFile { file: FileId },
+    /// Pulls an image.
     PullImage {
-        /// What is asked for, with the digest when there is one (R44).
+        /// Image reference, with the digest if there is one (R44).
         image: String,
     },
-    /// Makes a replica's container, attached to all its networks and not started.
+    /// Creates a replica's container, attached to all its networks but not started.
     CreateContainer {
-        /// Which of the state.
         replica: ReplicaId,
-        /// The engine's name.
+        /// Container name.
         name: String,
     },
     /// Attaches a container to a network.
     Connect {
-        /// The engine's id or name of the container.
+        /// Container id or name.
         container: String,
-        /// The engine's name of the network.
+        /// Network name in the engine.
         network: String,
-        /// The container's address there.
+        /// The container's address in the network.
         ip: Ipv4Addr,
     },
-    /// Starts a container.
     Start {
-        /// The engine's id or name.
+        /// Container id or name.
         container: String,
     },
-    /// Asks a container to end, and kills it when that takes too long.
+    /// Stops a container gracefully, and kills it after the grace period.
     Stop {
-        /// The engine's id.
+        /// Container id.
         container: String,
-        /// How long it may take; as the container itself says when absent.
+        /// Grace period. Defaults to the container's own setting.
         grace_ms: Option<u64>,
     },
-    /// Kills a container.
     Kill {
-        /// The engine's id.
+        /// Container id.
         container: String,
     },
     /// Removes a container; its volumes stay.
     RemoveContainer {
-        /// The engine's id.
+        /// Container id.
         container: String,
-        /// Also when it runs.
+        /// Remove it even if it is running.
         force: bool,
     },
     /// Disables the restart policy of an adopted container, and stops it.
     Suspend {
-        /// The engine's id.
+        /// Container id.
         container: String,
     },
     /// Undoes [`Self::Suspend`].
     Resume {
-        /// The engine's id.
+        /// Container id.
         container: String,
-        /// The restart policy that it had.
+        /// The original restart policy.
         restart: String,
         /// Whether it is started too.
         start: bool,
@@ -110,13 +96,13 @@ pub enum Action {
 }
 
 impl Action {
-    /// Whether a container that may run does not afterwards.
+    /// Whether the action stops a container that may be running.
     pub const fn stops(&self) -> bool {
         matches!(self, Self::Stop { .. } | Self::Kill { .. } | Self::RemoveContainer { .. })
     }
 
-    /// Whether it takes something away that was there: only with a fresh state (STATE-5).
-    pub const fn takes_away(&self) -> bool {
+    /// Whether the action stops or removes something, which requires a fresh state (STATE-5).
+    pub const fn is_destructive(&self) -> bool {
         matches!(
             self,
             Self::RemoveNetwork { .. }

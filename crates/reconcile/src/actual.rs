@@ -1,5 +1,5 @@
-//! What was seen on the host. What could not be seen is *unknown*, never *gone* (R29). Made by `host-drivers`; what is
-//! to be done about it stands in `plan`.
+//! The observed state of a host. Anything that could not be observed is *unknown*, never *absent* (R29). `host-drivers`
+//! produces it and `plan` consumes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -7,20 +7,19 @@ use std::net::Ipv4Addr;
 use host_proto::desired::HealthCheck;
 use host_proto::id::{FileId, HostId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use host_proto::inventory::{ForeignContainer, StorageMount};
-use host_proto::message::TakenBlock;
+use host_proto::message::UsedSubnet;
 use host_proto::report::{HealthState, ResolvedImage};
 
-/// What was seen, or why nothing was.
+/// An observed value, or the reason why it is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Seen<T> {
-    /// Seen.
+pub enum Observed<T> {
     Known(T),
-    /// Not seen, for this reason: nothing may be concluded from it.
+    /// Observation failed for this reason, so nothing can be inferred.
     Unknown(String),
 }
 
-impl<T> Seen<T> {
-    /// What was seen.
+impl<T> Observed<T> {
+    /// Returns the value if it was observed.
     pub fn known(&self) -> Option<&T> {
         match self {
             Self::Known(value) => Some(value),
@@ -29,63 +28,62 @@ impl<T> Seen<T> {
     }
 }
 
-/// What was seen on a host. Of networks and volumes without our label only the names count, since a name can be taken.
+/// The observed state of a host. For unmanaged networks and volumes only the names are recorded, to detect name
+/// conflicts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actual {
-    /// Our containers, also those that do not run.
-    pub containers: Seen<Vec<Container>>,
+    /// Managed containers, including stopped ones.
+    pub containers: Observed<Vec<Container>>,
     /// Foreign containers that mount something or belong to a Compose project. Known when `containers` is.
     pub foreign: Vec<ForeignContainer>,
     /// The foreign containers that this agent has started again after a failed adoption, by the engine's id.
     pub resumed: BTreeSet<String>,
-    /// Networks.
-    pub networks: Seen<Listed>,
-    /// Blocks of addresses that are in use beside those of our networks: to be told, nothing is done about them here.
-    pub taken: Seen<Vec<TakenBlock>>,
-    /// Volumes.
-    pub volumes: Seen<Listed>,
-    /// Those images that were looked for and found, by what they were looked for (see [`crate::images::pull_name`]).
+    pub networks: Observed<EngineObjects>,
+    /// CIDR blocks in use outside managed networks. Only reported, never acted on.
+    pub used_subnets: Observed<Vec<UsedSubnet>>,
+    pub volumes: Observed<EngineObjects>,
+    /// Required images that are present, by `images::pull_name`.
     pub images: BTreeSet<String>,
-    /// Files in our directories.
-    pub files: Seen<BTreeMap<FileId, FileSeen>>,
+    /// Files in the agent's directories.
+    pub files: Observed<BTreeMap<FileId, FileStatus>>,
     /// The last sync of each volume with uploads.
     pub synced: BTreeMap<VolumeId, crate::uploads::Synced>,
 }
 
 impl Actual {
-    /// Nothing is known, for this reason.
-    pub fn unknown(why: &str) -> Self {
+    /// Returns a state in which everything is unknown for `reason`.
+    pub fn unknown(reason: &str) -> Self {
         Self {
-            containers: Seen::Unknown(why.to_owned()),
+            containers: Observed::Unknown(reason.to_owned()),
             foreign: Vec::new(),
             resumed: BTreeSet::new(),
-            networks: Seen::Unknown(why.to_owned()),
-            taken: Seen::Unknown(why.to_owned()),
-            volumes: Seen::Unknown(why.to_owned()),
+            networks: Observed::Unknown(reason.to_owned()),
+            used_subnets: Observed::Unknown(reason.to_owned()),
+            volumes: Observed::Unknown(reason.to_owned()),
             images: BTreeSet::new(),
             synced: BTreeMap::new(),
-            files: Seen::Unknown(why.to_owned()),
+            files: Observed::Unknown(reason.to_owned()),
         }
     }
 
     /// An empty host.
     pub fn empty() -> Self {
         Self {
-            containers: Seen::Known(Vec::new()),
+            containers: Observed::Known(Vec::new()),
             foreign: Vec::new(),
             resumed: BTreeSet::new(),
-            networks: Seen::Known(Listed::default()),
-            taken: Seen::Known(Vec::new()),
-            volumes: Seen::Known(Listed::default()),
+            networks: Observed::Known(EngineObjects::default()),
+            used_subnets: Observed::Known(Vec::new()),
+            volumes: Observed::Known(EngineObjects::default()),
             images: BTreeSet::new(),
             synced: BTreeMap::new(),
-            files: Seen::Known(BTreeMap::new()),
+            files: Observed::Known(BTreeMap::new()),
         }
     }
 
-    /// Takes in what the host's own checks say (`http`, `tcp`): the engine knows nothing of them.
+    /// Merges the results of the agent's own `http` and `tcp` checks, which the engine does not know about.
     pub fn set_health(&mut self, health: &BTreeMap<ReplicaId, HealthState>) {
-        let Seen::Known(containers) = &mut self.containers else { return };
+        let Observed::Known(containers) = &mut self.containers else { return };
         for container in containers {
             if let Some(state) = health.get(&container.replica_id) {
                 container.health = *state;
@@ -94,78 +92,73 @@ impl Actual {
     }
 }
 
-/// How a file of ours was found.
+/// The status of a managed file on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FileSeen {
-    /// Complete, in its place, with the mode and owner that the state wants; or the state does not list it.
-    Right,
-    /// There, and not as it should be.
-    Wrong,
+pub enum FileStatus {
+    /// Complete, with the desired mode and owner; or not listed in the state.
+    UpToDate,
+    /// Present, but differs from the desired state.
+    Outdated,
 }
 
-/// Networks or volumes of an engine: ours by identifier, others by name only.
+/// The networks or volumes of an engine: managed ones by id, others by name only.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Listed {
-    /// Ours: identifier (as the label says it) to name.
-    pub ours: BTreeMap<String, String>,
-    /// Names that others have taken.
+pub struct EngineObjects {
+    /// Names of managed objects, by the id in their label.
+    pub managed: BTreeMap<String, String>,
+    /// Names of unmanaged objects.
     pub foreign: BTreeSet<String>,
-    /// Those among the foreign that a control plane made for another host: the machine was that one once, or is it too.
-    pub of_others: Vec<OfOther>,
+    /// Foreign objects that a control plane created for another host, which this machine was earlier or also is.
+    pub other_hosts: Vec<OtherHostObject>,
 }
 
-/// An object that was made for another host.
+/// An object that was created for another host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OfOther {
-    /// Its identifier, as the label says it.
+pub struct OtherHostObject {
+    /// The id in its label.
     pub id: String,
-    /// The engine's name for it.
+    /// Its name in the engine.
     pub name: String,
-    /// Which host.
+    /// The host that it was created for.
     pub host: HostId,
 }
 
-impl Listed {
-    /// The identifier that holds this name among ours.
-    pub(crate) fn holder(&self, name: &str) -> Option<&str> {
-        self.ours.iter().find(|(_, held)| *held == name).map(|(id, _)| id.as_str())
+impl EngineObjects {
+    /// Returns the id of the managed object with this name.
+    pub(crate) fn id_by_name(&self, name: &str) -> Option<&str> {
+        self.managed.iter().find(|(_, owned_name)| *owned_name == name).map(|(id, _)| id.as_str())
     }
 }
 
-/// A container of ours.
+/// A managed container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Container {
-    /// The engine's id.
+    /// Container id in the engine.
     pub id: String,
-    /// The engine's name, without a slash.
+    /// Container name, without the leading slash.
     pub name: String,
-    /// Which replica it is.
     pub replica_id: ReplicaId,
-    /// Of which service.
     pub service_id: ServiceId,
-    /// In which release.
     pub release_id: ReleaseId,
-    /// What people call it: `shop/web`.
+    /// Display name, such as `shop/web`.
     pub title: String,
-    /// What it was made from.
+    /// The spec hash that it was created from.
     pub spec_hash: String,
-    /// What it does.
     pub state: ContainerState,
-    /// Whether it works.
     pub health: HealthState,
-    /// How it ended last, as far as the list says.
+    /// Last exit code, if the container list includes it.
     pub exit_code: Option<i64>,
     /// The image's id.
     pub image: String,
-    /// The networks that it stands in, by name; the address is absent while it does not run.
+    /// Attached networks by name. The address is absent while it is not running.
     pub networks: BTreeMap<String, Option<Ipv4Addr>>,
-    /// Names of the volumes that it holds.
+    /// Names of the mounted volumes.
     pub volumes: BTreeSet<String>,
     /// Its volumes and bind mounts.
     pub mounts: Vec<StorageMount>,
-    /// The files of ours that it sees.
+    /// The managed files that it mounts.
     pub files: BTreeSet<FileId>,
-    /// What only a closer look shows; absent until there was one.
+    /// Absent until the container has been inspected.
     pub details: Option<Details>,
     /// Names of its anonymous volumes, by mount point.
     pub anonymous_volumes: BTreeMap<String, String>,
@@ -177,37 +170,34 @@ impl Container {
         self.state.is_active()
     }
 
-    /// Its health. Where the host itself has to ask and has not yet, it is not known.
-    pub fn health_by(&self, check: &HealthCheck) -> HealthState {
-        let asked_by_us = matches!(check, HealthCheck::Http { .. } | HealthCheck::Tcp { .. });
-        if asked_by_us && self.health == HealthState::None { HealthState::Starting } else { self.health }
+    /// Returns its health. An agent-run check without a result counts as `Starting`.
+    pub fn effective_health(&self, check: &HealthCheck) -> HealthState {
+        let probed_by_agent = matches!(check, HealthCheck::Http { .. } | HealthCheck::Tcp { .. });
+        if probed_by_agent && self.health == HealthState::None { HealthState::Starting } else { self.health }
     }
 
-    /// Whether it runs and works, or runs and nothing is asked (the readiness of R68).
-    pub fn is_ready_by(&self, check: &HealthCheck) -> bool {
+    /// Whether it is running and either healthy or without a health check (readiness, R68).
+    pub fn is_ready(&self, check: &HealthCheck) -> bool {
         self.state == ContainerState::Running
-            && matches!(self.health_by(check), HealthState::None | HealthState::Healthy)
+            && matches!(self.effective_health(check), HealthState::None | HealthState::Healthy)
     }
 }
 
-/// What a container does, in the engine's words.
+/// Container state as reported by the engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ContainerState {
-    /// Made and never started.
+    /// Created but never started.
     Created,
-    /// Runs.
     Running,
-    /// Frozen by a person; left as it is.
+    /// Paused by a user; left unchanged.
     Paused,
-    /// Ended, and the engine starts it again.
+    /// Exited, and being restarted by the engine.
     Restarting,
-    /// Is being removed.
     Removing,
-    /// Ended.
     Exited,
     /// The engine failed to remove it.
     Dead,
-    /// A word that is not known here; left as it is.
+    /// An unrecognized state; left unchanged.
     Unknown,
 }
 
@@ -218,27 +208,26 @@ impl ContainerState {
     }
 }
 
-/// What only a closer look at a container shows.
+/// Details from inspecting a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Details {
-    /// When it was started last, RFC 3339.
+    /// Last start time, RFC 3339.
     pub started_at: Option<String>,
-    /// How it ended last.
+    /// Last exit code.
     pub exit_code: Option<i64>,
     /// Whether it exited with 0 by itself. Determined only for the restart policy `UnlessCompleted`.
     pub completed: bool,
-    /// Whether the kernel ended it for lack of memory.
     pub oom_killed: bool,
-    /// What the engine says went wrong.
+    /// The engine's error message.
     pub error: Option<String>,
-    /// How often the engine started it again.
+    /// Number of restarts by the engine.
     pub restarts: u64,
-    /// Its first process, while it runs: where its counters are found.
+    /// PID of the main process while it runs, used to read its metrics.
     pub pid: Option<u32>,
-    /// What it printed last when it failed, at most ten lines.
+    /// Up to ten trailing log lines, if it failed.
     pub last_log_lines: Vec<String>,
     /// What its image reference resolved to.
     pub resolved_image: Option<ResolvedImage>,
-    /// What the engine warned of when it created the container, such as a limit that it discarded.
+    /// A warning from the engine at creation, such as a discarded limit.
     pub warning: Option<String>,
 }

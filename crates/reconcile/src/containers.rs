@@ -1,9 +1,9 @@
-//! Containers: one for each replica of the state, made from its `spec_hash` (R27). Removals are planned first, since an
-//! address or a singleton's turn must be given back before it is taken.
+//! Plans containers: one per replica, identified by its `spec_hash` (R27). Removals are planned first, because an
+//! address or a singleton's slot must be released before it is reused.
 
 mod make;
 
-pub(crate) use make::sources;
+pub(crate) use make::dependencies;
 mod removal;
 pub(crate) mod writers;
 
@@ -13,57 +13,61 @@ use host_proto::desired::{DesiredRun, ReplicaSpec, RestartPolicy};
 use host_proto::id::ReplicaId;
 
 use crate::action::Action;
-use crate::actual::{Container, ContainerState, Seen};
+use crate::actual::{Container, ContainerState, Observed};
 use crate::item::{Item, Phase};
-use crate::plan::{Planner, Step, Why};
+use crate::plan::{HoldReason, Planner, Step};
 
-/// A container that could not be started so often in a row is made anew.
-const HOPELESS: u32 = 3;
+/// A container is recreated after this many consecutive start failures.
+const MAX_START_FAILURES: u32 = 3;
 
-/// What people call a replica.
+/// Returns a replica's display name.
 pub(crate) fn title(spec: &ReplicaSpec) -> String {
     format!("{}/{}-{}", spec.project, spec.service, spec.number)
 }
 
-/// Containers by replica: the one that counts, and those that are one too many.
+/// Containers grouped into the primary one of each replica, and duplicates.
 #[derive(Default)]
 struct Grouped<'a> {
-    main: BTreeMap<&'a ReplicaId, &'a Container>,
-    surplus: Vec<&'a Container>,
+    primary: BTreeMap<&'a ReplicaId, &'a Container>,
+    duplicates: Vec<&'a Container>,
 }
 
-/// Plans everything about containers.
+/// Plans all container actions.
 pub(crate) fn reconcile(planner: &mut Planner<'_>) {
     let containers = match &planner.actual.containers {
-        Seen::Known(containers) => containers,
-        Seen::Unknown(why) => return nothing_is_known(planner, why),
+        Observed::Known(containers) => containers,
+        Observed::Unknown(reason) => return hold_all(planner, reason),
     };
     let specs: BTreeMap<&ReplicaId, &ReplicaSpec> =
         planner.desired.replicas.iter().map(|spec| (&spec.replica_id, spec)).collect();
     let grouped = group(containers, &specs);
     removal::plan(planner, &specs, &grouped);
     for spec in &planner.desired.replicas {
-        replica(planner, spec, &grouped);
+        plan_replica(planner, spec, &grouped);
     }
-    told(planner, &grouped);
+    report_unclaimed(planner, &grouped);
 }
 
-/// What nobody claims is told of as long as it is there, whatever else is done about it.
-fn told(planner: &mut Planner<'_>, grouped: &Grouped<'_>) {
+/// Reports every existing unclaimed replica that the plan does not already mention.
+fn report_unclaimed(planner: &mut Planner<'_>, grouped: &Grouped<'_>) {
     for id in &planner.allowed.unclaimed {
         let item = Item::Replica(id.clone());
-        if let Some(container) = grouped.main.get(id)
+        if let Some(container) = grouped.primary.get(id)
             && !planner.plan.mentions(&item)
         {
-            planner.hold(item, container.title.clone(), Why::Adopt);
+            planner.hold(item, container.title.clone(), HoldReason::Adopt);
         }
     }
 }
 
-/// The engine did not answer: nothing begins, and it is said of each replica.
-fn nothing_is_known(planner: &mut Planner<'_>, why: &str) {
+/// Holds every replica because the engine did not respond.
+fn hold_all(planner: &mut Planner<'_>, reason: &str) {
     for spec in &planner.desired.replicas {
-        planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), Why::Unknown(why.to_owned()));
+        planner.hold(
+            Item::Replica(spec.replica_id.clone()),
+            title(spec),
+            HoldReason::Unknown(reason.to_owned()),
+        );
     }
 }
 
@@ -72,22 +76,22 @@ fn group<'a>(containers: &'a [Container], specs: &BTreeMap<&ReplicaId, &ReplicaS
     for container in containers {
         let hash = specs.get(&container.replica_id).map(|spec| spec.spec_hash.as_str());
         let rank = |one: &Container| (Some(one.spec_hash.as_str()) == hash, one.is_active());
-        match grouped.main.get_mut(&container.replica_id) {
+        match grouped.primary.get_mut(&container.replica_id) {
             None => {
-                grouped.main.insert(&container.replica_id, container);
+                grouped.primary.insert(&container.replica_id, container);
             }
-            Some(main) if rank(container) > rank(main) => {
-                grouped.surplus.push(std::mem::replace(main, container))
+            Some(primary) if rank(container) > rank(primary) => {
+                grouped.duplicates.push(std::mem::replace(primary, container))
             }
-            Some(_) => grouped.surplus.push(container),
+            Some(_) => grouped.duplicates.push(container),
         }
     }
     grouped
 }
 
-fn replica(planner: &mut Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) {
-    let main = grouped.main.get(&spec.replica_id).copied();
-    match (spec.desired, main) {
+fn plan_replica(planner: &mut Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) {
+    let primary = grouped.primary.get(&spec.replica_id).copied();
+    match (spec.desired, primary) {
         (DesiredRun::Absent | DesiredRun::Unknown, _) => {}
         (_, None) => make::create(planner, spec, grouped, None),
         (_, Some(container)) if container.spec_hash != spec.spec_hash => {
@@ -95,12 +99,17 @@ fn replica(planner: &mut Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>)
         }
         (DesiredRun::Job, Some(_)) => {}
         (DesiredRun::Stopped, Some(container)) => stop(planner, spec, container),
-        (DesiredRun::Running, Some(container)) => run(planner, spec, container, grouped),
+        (DesiredRun::Running, Some(container)) => ensure_running(planner, spec, container, grouped),
     }
 }
 
-/// A container of the right kind exists: see that it runs.
-fn run(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, grouped: &Grouped<'_>) {
+/// Ensures that an up-to-date container is running.
+fn ensure_running(
+    planner: &mut Planner<'_>,
+    spec: &ReplicaSpec,
+    container: &Container,
+    grouped: &Grouped<'_>,
+) {
     match container.state {
         ContainerState::Running => attach(planner, spec, container),
         ContainerState::Created => start(planner, spec, container, grouped),
@@ -112,11 +121,11 @@ fn run(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, gro
                     start(planner, spec, container, grouped);
                 }
             }
-            // It has ended, and that is how it should be: a finished job is reported, never run again (R40).
+            // Exiting is expected: a finished job is reported and never rerun (R40).
             RestartPolicy::OnFailure | RestartPolicy::No => {}
         },
         ContainerState::Dead => make::create(planner, spec, grouped, Some(container)),
-        // The engine is at it, a person froze it, or nobody knows: left as it is.
+        // The engine is working on it, a user paused it, or the state is unknown: leave it unchanged.
         ContainerState::Restarting
         | ContainerState::Removing
         | ContainerState::Paused
@@ -124,8 +133,12 @@ fn run(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, gro
     }
 }
 
-/// Networks that the container lacks, once they are there.
-fn attachments(planner: &Planner<'_>, spec: &ReplicaSpec, container: &Container) -> Result<Vec<Action>, Why> {
+/// Returns the actions that connect the container to its missing networks.
+fn attachments(
+    planner: &Planner<'_>,
+    spec: &ReplicaSpec,
+    container: &Container,
+) -> Result<Vec<Action>, HoldReason> {
     let mut actions = Vec::new();
     for attachment in &spec.networks {
         let name = make::network_name(planner, &attachment.network_id)?;
@@ -138,61 +151,67 @@ fn attachments(planner: &Planner<'_>, spec: &ReplicaSpec, container: &Container)
 }
 
 fn attach(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container) {
-    let begin = attachments(planner, spec, container);
-    match begin {
+    let prepared = attachments(planner, spec, container);
+    match prepared {
         Ok(actions) if actions.is_empty() => {}
-        Ok(actions) => with_networks(planner, spec, actions, Vec::new()),
-        Err(why) => planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), why),
+        Ok(actions) => step_with_dependencies(planner, spec, actions, Vec::new()),
+        Err(reason) => planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), reason),
     }
 }
 
 /// Starts a container that does not run. Allowed without a fresh state too (R28), never for a fenced replica (R85).
 fn start(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, grouped: &Grouped<'_>) {
-    // An engine that was killed while it started one may refuse to start it for ever; another one starts. Nothing is made
-    // of what nobody claims.
-    let may_go = planner.allowed.fresh && !planner.allowed.unclaimed.contains(&spec.replica_id);
-    if may_go && planner.memory.failures(&Item::Replica(spec.replica_id.clone())) >= HOPELESS {
+    // An engine that was killed while starting a container may never start it again, so recreate it. Unclaimed replicas
+    // are never recreated.
+    let may_recreate = planner.allowed.fresh && !planner.allowed.unclaimed.contains(&spec.replica_id);
+    if may_recreate && planner.retries.failures(&Item::Replica(spec.replica_id.clone())) >= MAX_START_FAILURES
+    {
         return make::create(planner, spec, grouped, Some(container));
     }
     let first = container.state == ContainerState::Created;
-    let begin = make::may_start(planner, spec, grouped, first)
+    let prepared = make::may_start(planner, spec, grouped, first)
         .and_then(|()| match first {
-            true => make::turns(planner, spec, grouped),
-            false => make::volumes_are_free(planner, spec, grouped),
+            true => make::conflicting_removals(planner, spec, grouped),
+            false => make::volume_conflict_removals(planner, spec, grouped),
         })
-        .and_then(|turns| Ok([turns, writers::check(planner, spec, grouped)?].concat()))
-        .and_then(|turns| Ok((turns, attachments(planner, spec, container)?)));
-    match begin {
-        Err(why) => planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), why),
-        Ok((turns, mut actions)) => {
+        .and_then(|blockers| Ok([blockers, writers::check(planner, spec, grouped)?].concat()))
+        .and_then(|blockers| Ok((blockers, attachments(planner, spec, container)?)));
+    match prepared {
+        Err(reason) => planner.hold(Item::Replica(spec.replica_id.clone()), title(spec), reason),
+        Ok((blockers, mut actions)) => {
             actions.push(Action::Start { container: container.id.clone() });
-            with_networks(planner, spec, actions, turns);
+            step_with_dependencies(planner, spec, actions, blockers);
         }
     }
 }
 
-/// Actions on a container that need its networks and what else it stands on, and these first.
-fn with_networks(planner: &mut Planner<'_>, spec: &ReplicaSpec, actions: Vec<Action>, first: Vec<Item>) {
+/// Plans `actions` after the replica's networks, volumes and files, and after `first`.
+fn step_with_dependencies(
+    planner: &mut Planner<'_>,
+    spec: &ReplicaSpec,
+    actions: Vec<Action>,
+    first: Vec<Item>,
+) {
     let item = Item::Replica(spec.replica_id.clone());
-    match planner.needs(sources(spec).into_iter().chain(first)) {
-        Err(why) => planner.hold(item, title(spec), why),
+    match planner.needs(dependencies(spec).into_iter().chain(first)) {
+        Err(reason) => planner.hold(item, title(spec), reason),
         Ok(needs) => {
             planner.step(Step { item, title: title(spec), phase: Phase::Replicas, needs, actions });
         }
     }
 }
 
-/// A container that should rest and does not. Not without a fresh state (STATE-5).
+/// Stops a running container that should be stopped. Requires a fresh state (STATE-5).
 fn stop(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container) {
     if !container.is_active() {
         return;
     }
     let item = Item::Replica(spec.replica_id.clone());
     if !planner.allowed.fresh {
-        return planner.hold(item, title(spec), Why::NotFresh);
+        return planner.hold(item, title(spec), HoldReason::NotFresh);
     }
     let container = container.id.clone();
-    let action = match planner.memory.failures(&item) {
+    let action = match planner.retries.failures(&item) {
         0 => Action::Stop { container, grace_ms: Some(spec.stop.grace_ms) },
         _ => Action::Kill { container },
     };
@@ -200,8 +219,8 @@ fn stop(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container) {
     planner.step(Step { item, title: title(spec), phase: Phase::Replicas, needs, actions: vec![action] });
 }
 
-/// Containers of a plan that will be gone after it, by the engine's id.
-fn leaving(planner: &Planner<'_>) -> BTreeSet<String> {
+/// Returns the ids of the containers that the plan removes.
+fn planned_removals(planner: &Planner<'_>) -> BTreeSet<String> {
     planner
         .plan
         .steps

@@ -1,8 +1,8 @@
-//! Which packets may pass on a host: the networks and rules of a desired state as one nftables table (R34, R48). Every
-//! bridge of ours begins with `mst`, so a network that the table does not know yet is refused by its name alone.
+//! Compiles the networks and rules of a desired state into one nftables table (R34, R48). All managed bridges start
+//! with `mst`, so traffic of a network that the table does not know yet is rejected by interface name.
 //!
-//! The table stands beside the engine's own rules and a step before them. A packet has to pass both: what is accepted
-//! here can still be dropped there (R49), what is refused here is refused.
+//! The table runs just before the engine's own rules, and a packet must pass both: the engine can still drop what is
+//! accepted here (R49), but cannot accept what is rejected here.
 
 mod block;
 mod explicit;
@@ -14,19 +14,19 @@ mod services;
 use host_proto::desired::{DesiredState, Egress, Network};
 use host_proto::id::RuleId;
 
-pub use block::{BadBlock, Block, Subnet};
+pub use block::{Cidr, InvalidCidr, Subnet};
 pub use ports::{PortFacts, PublishedPort};
 pub use ruleset::{BRIDGE_PREFIX, Ruleset, TABLE};
 pub use services::service_addresses;
 
 use ruleset::{Chains, Zone};
 
-/// A table and what of the state is not in it.
+/// A compiled table, and the parts of the state that it omits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Compiled {
-    /// What is to be in place.
+    /// The rules to install.
     pub ruleset: Ruleset,
-    /// What this version cannot put in place. Its packets are refused, as without it.
+    /// Parts that this version cannot apply. Their traffic is rejected by default.
     pub refused: Vec<Refused>,
 }
 
@@ -35,22 +35,22 @@ pub struct Compiled {
 pub struct Refused {
     /// The identifier of the network or rule.
     pub id: String,
-    /// Why, for people.
+    /// Human-readable reason.
     pub reason: String,
 }
 
-/// The table for a state. `range` is what the addresses of all networks of all hosts come from: no container reaches
-/// into it beyond its own network, wherever its packets go.
+/// Compiles the table for a state. `range` is the pool that all networks of all hosts are allocated from; a container
+/// can reach only its own network within it.
 ///
-/// - Within a network all may talk. Between two networks nobody may, also within one project: who shall talk to both is
-///   attached to both.
-/// - Out of a network with `egress: allow` the world can be reached, but no address of `range` and no service of this
-///   host. With `deny` nothing can.
-/// - The host answers names on the network's own gateway and echo requests, nothing else.
-/// - Into a network comes what belongs to a connection that began within, and what a rule allows. What the host
-///   sends is not filtered.
-/// - The rules of the state come before these, in their order; the first that fits decides.
-/// - What belongs to a connection that was accepted once goes on, but for what a network began that is closed now.
+/// - Traffic within a network is allowed. Traffic between networks is not, even within a project: a container that
+///   needs both must attach to both.
+/// - With `egress: allow`, a network can reach external addresses, but not `range` or this host's services. With `deny`
+///   it can reach nothing.
+/// - The host accepts only DNS queries on the network's gateway, and echo requests.
+/// - Inbound traffic must belong to a connection opened from inside, or match a rule. Traffic from the host is not
+///   filtered.
+/// - The state's rules come before these defaults, in order; the first match wins.
+/// - Established connections continue, except those opened by a network whose egress is now denied.
 pub fn compile(state: &DesiredState, range: Subnet) -> Compiled {
     compile_with_ports(state, range, &[], 53)
 }
@@ -84,8 +84,8 @@ pub fn compile_with_ports(
     Compiled { ruleset: Ruleset::new(&zones, &chains, range, ports), refused }
 }
 
-/// The table for a host that knows no state: nothing passes from or to a network of ours.
-pub fn closed(range: Subnet) -> Ruleset {
+/// Returns the table for a host without a state, which blocks all traffic to and from managed networks.
+pub fn deny_all(range: Subnet) -> Ruleset {
     Ruleset::new(&[], &Chains::default(), range, &[])
 }
 
@@ -94,7 +94,7 @@ fn refusal(id: &RuleId, reason: String) -> Refused {
 }
 
 fn zone(network: &Network, known: &[Zone], dns_port: u16) -> Result<Zone, String> {
-    let subnet: Subnet = network.subnet.parse().map_err(|bad: BadBlock| bad.to_string())?;
+    let subnet: Subnet = network.subnet.parse().map_err(|bad: InvalidCidr| bad.to_string())?;
     if !ruleset::is_bridge(&network.bridge) {
         return Err(format!(
             "invalid bridge name `{}`; expected `{BRIDGE_PREFIX}` and 1 to 12 letters and digits",
@@ -112,8 +112,8 @@ fn zone(network: &Network, known: &[Zone], dns_port: u16) -> Result<Zone, String
         bridge: network.bridge.clone(),
         subnet,
         gateway: network.gateway,
-        world: network.egress == Egress::Allow,
-        names: network.internal_dns,
+        allows_egress: network.egress == Egress::Allow,
+        internal_dns: network.internal_dns,
         dns_port,
     })
 }

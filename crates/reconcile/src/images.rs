@@ -1,5 +1,5 @@
-//! Images: by what name one is asked for, and which may go when the disk is full (R43). Only images that were pulled for
-//! a replica of ours ever go, and never by the engine's prune.
+//! Image references and garbage collection (R43). Only images pulled for a managed replica are removed, and never
+//! through the engine's prune.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,12 @@ use host_proto::desired::{Gc, Image, registry_of};
 use host_proto::id::{ReleaseId, ServiceId};
 use serde::{Deserialize, Serialize};
 
-/// An image reference in its parts: `registry.example:5000/team/app:1.2@sha256:…`.
+/// A parsed image reference: `registry.example:5000/team/app:1.2@sha256:…`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reference {
-    /// Host and port; `docker.io` when it names none.
+    /// Host and port; `docker.io` by default.
     pub registry: String,
-    /// What stands before tag and digest, as it was written: the engine knows it by that.
+    /// The part before the tag and digest, unnormalized, as the engine knows it.
     pub name: String,
     /// The tag, without the colon.
     pub tag: Option<String>,
@@ -21,7 +21,7 @@ pub struct Reference {
 }
 
 impl Reference {
-    /// Takes a reference apart. Every text is one; whether it names anything the engine says.
+    /// Splits a reference. This never fails; the engine validates it.
     pub fn parse(text: &str) -> Self {
         let (rest, digest) = match text.split_once('@') {
             Some((rest, digest)) => (rest, Some(digest.to_owned())),
@@ -36,8 +36,8 @@ impl Reference {
     }
 }
 
-/// By what an image is looked for and pulled: by digest when there is one (R44), else by tag, `latest` if there is none.
-/// Without either an engine would pull every tag.
+/// Returns the name used to look up and pull an image: by digest if there is one (R44), otherwise by tag, defaulting to
+/// `latest`. Without either, the engine would pull every tag.
 pub fn pull_name(image: &Image) -> String {
     let reference = Reference::parse(&image.reference);
     match image.digest.as_ref().or(reference.digest.as_ref()) {
@@ -46,83 +46,81 @@ pub fn pull_name(image: &Image) -> String {
     }
 }
 
-/// An image that was used for a replica of ours. Whoever pulls writes it down: an engine keeps no labels for images.
+/// A record that a managed replica used an image. The agent stores it, because the engine cannot label pulled images.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Used {
-    /// By what it was pulled.
+pub struct ImageUsage {
+    /// The name that it was pulled by.
     pub image: String,
-    /// For which service.
     pub service_id: ServiceId,
-    /// In which release.
     pub release_id: ReleaseId,
-    /// When a replica was made from it last, in milliseconds since 1970.
+    /// When a replica was last created from it, in Unix milliseconds.
     pub used_at_ms: u64,
 }
 
-/// How full the disk is that images lie on.
+/// Usage of the disk that holds the images.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Fullness {
+pub struct ImageDiskUsage {
     /// Bytes in use, in percent.
     pub bytes_pct: u8,
-    /// Files in use, in percent.
+    /// Inodes in use, in percent.
     pub inodes_pct: u8,
 }
 
-/// Images that may go, the longest unused first; none while there is room. Whoever removes them stops as soon as the
-/// disk is below `gc.disk_low_pct`, and does not force: what a container of others uses stays.
+/// Returns the removable images, least recently used first, or none while disk usage is below `gc.disk_high_pct`. The
+/// caller stops below `gc.disk_low_pct` and never forces removal, so images of foreign containers stay.
 ///
-/// What stays: images of the state, of any container of ours, of the last `keep_releases` releases of each service, and
-/// everything younger than `min_age_ms`.
-pub fn garbage(
+/// Images are kept if the state or a managed container uses them, if they belong to the last `keep_releases` releases
+/// of a service, or if they are younger than `min_age_ms`.
+pub fn gc_candidates(
     gc: &Gc,
-    used: &[Used],
+    used: &[ImageUsage],
     needed: &BTreeSet<String>,
-    fullness: Fullness,
+    disk_usage: ImageDiskUsage,
     now_ms: u64,
 ) -> Vec<String> {
-    if fullness.bytes_pct.max(fullness.inodes_pct) < gc.disk_high_pct {
+    if disk_usage.bytes_pct.max(disk_usage.inodes_pct) < gc.disk_high_pct {
         return Vec::new();
     }
     let mut kept = needed.clone();
     kept.extend(recent(gc, used));
     let mut last_use: BTreeMap<&str, u64> = BTreeMap::new();
-    for one in used {
-        let at = last_use.entry(&one.image).or_default();
-        *at = one.used_at_ms.max(*at);
+    for usage in used {
+        let at = last_use.entry(&usage.image).or_default();
+        *at = usage.used_at_ms.max(*at);
     }
-    let mut garbage: Vec<(u64, &str)> = last_use
+    let mut candidates: Vec<(u64, &str)> = last_use
         .into_iter()
         .filter(|(image, _)| !kept.contains(*image))
         .filter(|(_, at)| now_ms.saturating_sub(*at) >= gc.min_age_ms)
         .map(|(image, at)| (at, image))
         .collect();
-    garbage.sort_unstable();
-    garbage.into_iter().map(|(_, image)| image.to_owned()).collect()
+    candidates.sort_unstable();
+    candidates.into_iter().map(|(_, image)| image.to_owned()).collect()
 }
 
 /// Images of the last releases of each service.
-fn recent(gc: &Gc, used: &[Used]) -> BTreeSet<String> {
+fn recent(gc: &Gc, used: &[ImageUsage]) -> BTreeSet<String> {
     let mut releases: BTreeMap<&ServiceId, BTreeMap<&ReleaseId, u64>> = BTreeMap::new();
-    for one in used {
-        let at = releases.entry(&one.service_id).or_default().entry(&one.release_id).or_default();
-        *at = one.used_at_ms.max(*at);
+    for usage in used {
+        let at = releases.entry(&usage.service_id).or_default().entry(&usage.release_id).or_default();
+        *at = usage.used_at_ms.max(*at);
     }
     let keep = usize::try_from(gc.keep_releases).unwrap_or(usize::MAX);
     let mut last: BTreeSet<&ReleaseId> = BTreeSet::new();
-    for of_service in releases.into_values() {
-        let mut by_age: Vec<_> = of_service.into_iter().map(|(release, at)| (at, release)).collect();
-        by_age.sort_unstable_by(|one, other| other.cmp(one));
+    for service_releases in releases.into_values() {
+        let mut by_age: Vec<_> = service_releases.into_iter().map(|(release, at)| (at, release)).collect();
+        by_age.sort_unstable_by(|usage, other| other.cmp(usage));
         last.extend(by_age.into_iter().take(keep).map(|(_, release)| release));
     }
-    used.iter().filter(|one| last.contains(&one.release_id)).map(|one| one.image.clone()).collect()
+    used.iter().filter(|usage| last.contains(&usage.release_id)).map(|usage| usage.image.clone()).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn used(image: &str, release: &str, used_at_ms: u64) -> Used {
-        Used {
+    fn used(image: &str, release: &str, used_at_ms: u64) -> ImageUsage {
+        ImageUsage {
             image: image.to_owned(),
             service_id: "svc_web".parse().unwrap(),
             release_id: release.parse().unwrap(),
@@ -131,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn references_are_taken_apart_as_an_engine_does() {
+    fn parses_references_like_the_engine() {
         let cases = [
             ("nginx", "docker.io", "nginx", None, None),
             ("team/app:1.2", "docker.io", "team/app", Some("1.2"), None),
@@ -163,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_needed_recent_or_young_stays_when_the_disk_is_full() {
+    fn gc_keeps_needed_recent_and_young_images() {
         let gc = Gc { keep_releases: 2, ..Gc::default() };
         let used = [
             used("app:1", "rel_1", 1_000),
@@ -173,14 +171,14 @@ mod tests {
             used("app:0", "rel_0", 500),
         ];
         let needed = BTreeSet::from(["app:0".to_owned()]);
-        let full = Fullness { bytes_pct: 80, inodes_pct: 3 };
+        let full = ImageDiskUsage { bytes_pct: 80, inodes_pct: 3 };
         let late = 10_000_000;
-        assert_eq!(garbage(&gc, &used, &needed, full, late), ["app:1", "app:2"]);
-        let roomy = Fullness { bytes_pct: 79, inodes_pct: 79 };
-        assert!(garbage(&gc, &used, &needed, roomy, late).is_empty());
+        assert_eq!(gc_candidates(&gc, &used, &needed, full, late), ["app:1", "app:2"]);
+        let below_threshold = ImageDiskUsage { bytes_pct: 79, inodes_pct: 79 };
+        assert!(gc_candidates(&gc, &used, &needed, below_threshold, late).is_empty());
         let soon = 1_000 + gc.min_age_ms;
-        assert_eq!(garbage(&gc, &used, &needed, full, soon), ["app:1"]);
-        let no_files_left = Fullness { bytes_pct: 3, inodes_pct: 95 };
-        assert_eq!(garbage(&gc, &used, &needed, no_files_left, late).len(), 2);
+        assert_eq!(gc_candidates(&gc, &used, &needed, full, soon), ["app:1"]);
+        let out_of_inodes = ImageDiskUsage { bytes_pct: 3, inodes_pct: 95 };
+        assert_eq!(gc_candidates(&gc, &used, &needed, out_of_inodes, late).len(), 2);
     }
 }

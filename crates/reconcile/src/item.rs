@@ -1,24 +1,20 @@
-//! What a step is about, and when in a pass its turn is.
+//! The subjects of plan steps, and the phases of a reconcile pass.
 
 use std::fmt;
 
 use host_proto::desired::Section;
 use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
 
-/// One thing that succeeds, fails and is tried again by itself (R30, STATE-10).
+/// A unit that succeeds, fails and is retried independently (R30, STATE-10).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Item {
-    /// A network.
     Network(NetworkId),
-    /// A volume.
     Volume(VolumeId),
-    /// A file.
     File(FileId),
-    /// An image, by what it is pulled by.
+    /// An image, by its pull name.
     Image(String),
-    /// A replica and its container.
     Replica(ReplicaId),
-    /// A container that is one too many for its replica, or one that is adopted, by the engine's id.
+    /// A duplicate or adopted container, by its engine id.
     Container(String),
 }
 
@@ -45,19 +41,19 @@ impl Item {
     }
 }
 
-/// The order within a pass (STATE-2). The firewall belongs right after [`Phase::Networks`] (R34), ports and names after
-/// [`Phase::Replicas`]; what is no longer needed goes last, since what uses it must go first.
+/// The phases of a pass, in order (STATE-2). The firewall is applied right after `Networks` (R34), ports and DNS after
+/// `Replicas`. Cleanup comes last, because the containers that use a resource must be removed first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Phase {
-    /// Networks are made.
+    /// Creates networks.
     Networks,
-    /// Volumes are made.
+    /// Creates volumes.
     Volumes,
-    /// Files are written.
+    /// Writes files.
     Files,
-    /// Images are pulled, containers made, started, stopped and removed.
+    /// Pulls images, and creates, starts, stops and removes containers.
     Replicas,
-    /// Networks, volumes and files that nothing uses are removed.
+    /// Removes unused networks, volumes and files.
     Cleanup,
 }
 

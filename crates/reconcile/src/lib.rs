@@ -1,10 +1,9 @@
-//! Pure: what one host has to do to become what the control plane wants (`plan`), item by item. It decides; `host-drivers`
-//! observes and does.
+//! Pure reconciliation logic: `plan` computes the steps that bring one host to its desired state. `host-drivers`
+//! observes the host and executes them.
 //!
-//! Reading order: [`actual`] (what was seen), [`item`] and [`action`] (what can be done to what), [`memory`] (what was
-//! tried before), [`allowed`] (what may be taken away), [`adoption`] (what runs beside a state that only adopts), [`plan`]
-//! (the decision, as data that prints itself), [`run`] (in which order its steps begin); then one module for each kind of
-//! thing.
+//! Reading order: `actual` (observed state), `item` and `action` (subjects and operations), `retry` (failures and
+//! backoff), `allowed` (removal safeguards), `adoption` (unclaimed workloads), `plan` (the printable result) and `run`
+//! (step scheduling), then one module per resource kind.
 
 pub mod action;
 pub mod actual;
@@ -27,9 +26,11 @@ pub mod uploads;
 pub mod volumes;
 
 pub use action::Action;
-pub use actual::{Actual, Container, ContainerState, Details, FileSeen, Listed, OfOther, Seen};
+pub use actual::{
+    Actual, Container, ContainerState, Details, EngineObjects, FileStatus, Observed, OtherHostObject,
+};
 pub use allowed::{Allowed, RefusedRemovals};
 pub use item::{Item, Phase};
-pub use memory::{Attempts, Memory, Trouble, TroubleKind};
-pub use plan::{Held, Plan, Step, Why, plan};
-pub use run::{Run, has_room};
+pub use memory::{Attempts, RetryState, StepError, StepErrorKind};
+pub use plan::{Held, HoldReason, Plan, Step, plan};
+pub use run::{Run, has_capacity};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host_proto::mesh::LinkState;
 
-const PROBE_EVERY: Duration = Duration::from_secs(4);
+const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 const DOWN_AFTER: Duration = Duration::from_secs(15);
 /// Longer than the keepalive interval, and than the 15 s after which WireGuard repeats the handshake by itself.
 const KEEP_ENDPOINT: Duration = Duration::from_secs(30);
@@ -35,10 +35,10 @@ impl Link {
 
     /// Whether to send probes on this tick.
     pub fn needs_probe(&self, now: Duration) -> bool {
-        self.replied.is_none() || now >= self.full_size_replied + PROBE_EVERY
+        self.replied.is_none() || now >= self.full_size_replied + PROBE_INTERVAL
     }
 
-    /// What the probes say.
+    /// Returns the state derived from the probe replies.
     pub fn state(&self, now: Duration) -> LinkState {
         match self.replied {
             None if now < DOWN_AFTER => LinkState::Connecting,
@@ -57,13 +57,15 @@ impl Link {
         candidates: &[SocketAddr],
     ) -> Option<SocketAddr> {
         if std::mem::replace(&mut self.rx_bytes, rx_bytes) < rx_bytes {
-            (self.rotate_at, self.attempts) = (now + KEEP_ENDPOINT, 0);
+            self.rotate_at = now + KEEP_ENDPOINT;
+            self.attempts = 0;
         }
         if now < self.rotate_at {
             return None;
         }
         let candidate = candidates.get(self.attempts.checked_rem(candidates.len())?)?;
-        (self.rotate_at, self.attempts) = (now + TRY_ENDPOINT, self.attempts + 1);
+        self.rotate_at = now + TRY_ENDPOINT;
+        self.attempts += 1;
         Some(*candidate)
     }
 }

@@ -1,20 +1,20 @@
-//! Networks: made when they are missing, never changed (R35), removed when nothing of ours stands in them any more.
+//! Plans networks: created if missing, never modified (R35), and removed once no managed container uses them.
 
 use std::collections::BTreeSet;
 
 use crate::action::Action;
-use crate::actual::{Container, Listed, Seen};
+use crate::actual::{Container, EngineObjects, Observed};
 use crate::item::{Item, Phase};
-use crate::plan::{Planner, Step, Why};
+use crate::plan::{HoldReason, Planner, Step};
 
-/// Plans the networks that are missing.
-pub(crate) fn make(planner: &mut Planner<'_>) {
+/// Plans the creation of missing networks.
+pub(crate) fn create(planner: &mut Planner<'_>) {
     for network in &planner.desired.networks {
         let item = Item::Network(network.id.clone());
         let title = format!("network {}", network.name);
         match name_state(&planner.actual.networks, network.id.as_str(), &network.name) {
-            NameState::Ours => {}
-            NameState::Held(why) => planner.hold(item, title, why),
+            NameState::Managed => {}
+            NameState::Held(reason) => planner.hold(item, title, reason),
             NameState::Free => {
                 let action =
                     Action::CreateNetwork { network: network.id.clone(), name: network.name.clone() };
@@ -30,30 +30,30 @@ pub(crate) fn make(planner: &mut Planner<'_>) {
     }
 }
 
-/// How a name that we want stands at the engine.
+/// Whether a desired name is available in the engine.
 pub(crate) enum NameState {
-    /// The object is there.
-    Ours,
-    /// It can be made.
+    /// The managed object exists.
+    Managed,
+    /// It can be created.
     Free,
-    /// It cannot, or nobody knows.
-    Held(Why),
+    /// It cannot be created, or its status is unknown.
+    Held(HoldReason),
 }
 
-/// Compares by the label, never by the name: an object of that name that is not ours is not touched (STATE-8).
-pub(crate) fn name_state(seen: &Seen<Listed>, id: &str, name: &str) -> NameState {
-    let listed = match seen {
-        Seen::Unknown(why) => return NameState::Held(Why::Unknown(why.clone())),
-        Seen::Known(listed) => listed,
+/// Matches by label, never by name: an unmanaged object with the same name is left alone (STATE-8).
+pub(crate) fn name_state(observed: &Observed<EngineObjects>, id: &str, name: &str) -> NameState {
+    let objects = match observed {
+        Observed::Unknown(reason) => return NameState::Held(HoldReason::Unknown(reason.clone())),
+        Observed::Known(objects) => objects,
     };
-    if listed.ours.contains_key(id) {
-        NameState::Ours
-    } else if listed.foreign.contains(name) {
-        NameState::Held(Why::Refused(format!(
+    if objects.managed.contains_key(id) {
+        NameState::Managed
+    } else if objects.foreign.contains(name) {
+        NameState::Held(HoldReason::Refused(format!(
             "the name {name} is in use by a resource not managed by Muster"
         )))
-    } else if let Some(holder) = listed.holder(name) {
-        NameState::Held(Why::Refused(format!("the name {name} is still in use by {holder}")))
+    } else if let Some(owner) = objects.id_by_name(name) {
+        NameState::Held(HoldReason::Refused(format!("the name {name} is still in use by {owner}")))
     } else {
         NameState::Free
     }
@@ -61,34 +61,34 @@ pub(crate) fn name_state(seen: &Seen<Listed>, id: &str, name: &str) -> NameState
 
 /// Plans the removal of networks that the state does not list and that are, or become, empty.
 pub(crate) fn clean_up(planner: &mut Planner<'_>) {
-    let (Seen::Known(listed), Seen::Known(containers)) =
+    let (Observed::Known(objects), Observed::Known(containers)) =
         (&planner.actual.networks, &planner.actual.containers)
     else {
         return;
     };
     let wanted: BTreeSet<&str> = planner.desired.networks.iter().map(|network| network.id.as_str()).collect();
     let mut steps = Vec::new();
-    for (id, name) in &listed.ours {
+    for (id, name) in &objects.managed {
         let Ok(network) = id.parse() else { continue };
         if wanted.contains(id.as_str()) {
             continue;
         }
         let users = containers.iter().filter(|container| container.networks.contains_key(name));
-        let Some(needs) = when_gone(planner, users) else { continue };
+        let Some(needs) = removal_steps(planner, users) else { continue };
         let actions = vec![Action::RemoveNetwork { name: name.clone() }];
         let title = format!("network {name}");
         steps.push(Step { item: Item::Network(network), title, phase: Phase::Cleanup, needs, actions });
     }
     let count = u32::try_from(steps.len()).unwrap_or(u32::MAX);
-    let over = count > planner.allowed.removals.networks;
+    let over_budget = count > planner.allowed.removals.networks;
     let lock = planner.removal_lock();
-    if lock.is_none() && over {
+    if lock.is_none() && over_budget {
         planner.plan.refused.networks = count;
     }
-    let lock = lock.or(over.then_some(Why::Budget));
+    let lock = lock.or(over_budget.then_some(HoldReason::Budget));
     for step in steps {
         match &lock {
-            Some(why) => planner.hold(step.item, step.title, why.clone()),
+            Some(reason) => planner.hold(step.item, step.title, reason.clone()),
             None => {
                 planner.step(step);
             }
@@ -96,19 +96,19 @@ pub(crate) fn clean_up(planner: &mut Planner<'_>) {
     }
 }
 
-/// The steps that remove all these containers; `None` when one of them stays.
-pub(crate) fn when_gone<'c>(
+/// Returns the steps that remove all these containers, or `None` if one of them stays.
+pub(crate) fn removal_steps<'c>(
     planner: &Planner<'_>,
     users: impl Iterator<Item = &'c Container>,
 ) -> Option<Vec<Item>> {
     let mut needs = Vec::new();
     for user in users {
-        let leaves = planner.plan.steps.iter().find(|step| {
+        let removal = planner.plan.steps.iter().find(|step| {
             step.actions.iter().any(
                 |action| matches!(action, Action::RemoveContainer { container, .. } if *container == user.id),
             )
         })?;
-        needs.push(leaves.item.clone());
+        needs.push(removal.item.clone());
     }
     Some(needs)
 }

@@ -1,6 +1,6 @@
-//! The decision: desired × actual → plan. A plan is data: what begins, what waits and why. It prints itself in words; that
-//! text is what `muster diff` shows and what goes to the log. Each kind of thing is decided in its own module; here are
-//! the shape of a plan and the gate that every step passes.
+//! Computes a plan from the desired and actual states. A plan is data: the steps to run, and what is held back and why.
+//! Its `Display` output is what `muster diff` and the log show. Each resource kind is planned in its own module; this
+//! one defines the plan and the checks that every step passes.
 
 mod show;
 
@@ -14,107 +14,102 @@ use crate::action::Action;
 use crate::actual::Actual;
 use crate::allowed::{Allowed, RefusedRemovals};
 use crate::item::{Item, Phase};
-use crate::memory::Memory;
+use crate::memory::RetryState;
 use crate::{containers, files, networks, takeover, volumes};
 
-/// What is to be done, and what is not.
+/// The result of planning.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Plan {
-    /// What begins, in order of phases.
+    /// Steps to run, in phase order.
     pub steps: Vec<Step>,
-    /// What is not done, and why.
+    /// Items that are held back.
     pub held: Vec<Held>,
     /// Removals beyond the budget (R33).
     pub refused: RefusedRemovals,
 }
 
-/// What is to be done for one item: actions one after the other, up to the first that fails.
+/// The actions for one item, run in order until one fails.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
-    /// Which.
     pub item: Item,
-    /// What people call it.
+    /// Display name.
     pub title: String,
-    /// When.
     pub phase: Phase,
-    /// Steps of this plan that must have succeeded before.
+    /// Steps of this plan that must succeed first.
     pub needs: Vec<Item>,
-    /// What.
     pub actions: Vec<Action>,
 }
 
-/// Something that is not as it should be and is not touched now.
+/// An item that differs from the desired state but is not acted on in this pass.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Held {
-    /// Which.
     pub item: Item,
-    /// What people call it.
+    /// Display name.
     pub title: String,
-    /// Why.
-    pub why: Why,
+    pub reason: HoldReason,
 }
 
-/// Why something is not touched now.
+/// Why an item is held back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Why {
-    /// It would be taken away, and no state came on this connection yet (STATE-5).
+pub enum HoldReason {
+    /// The action is destructive, and no state has arrived on this connection yet (STATE-5).
     NotFresh,
-    /// It would be removed, and the state only adopts (STATE-7).
+    /// It would be removed, but the host is adopting (STATE-7).
     Adopt,
-    /// It would be removed, and the state announced fewer removals (R33).
+    /// It would be removed, but the removal budget is exceeded (R33).
     Budget,
-    /// It may not start here (R85).
+    /// It must not start on this host (R85).
     Fenced,
-    /// A container that the control plane does not name has what it needs.
+    /// A container that the control plane does not list holds a required resource.
     InUse {
-        /// What: a volume, an address.
-        what: String,
-        /// The engine's name for that container.
+        /// The resource, such as a volume or an address.
+        resource: String,
+        /// Name of that container.
         by: String,
-        /// It goes once the host no longer adopts.
+        /// Whether the container is removed once adoption ends.
         adopting: bool,
     },
-    /// It waits for these to be ready, or to be gone.
-    Waits(Vec<String>),
-    /// Something that it needs is not there: what, and what is wrong with that.
+    /// Waiting for these to become ready or be removed.
+    WaitingFor(Vec<String>),
+    /// A dependency is unavailable.
     Needs {
-        /// What people call what is missing.
+        /// Display name of the dependency.
         title: String,
-        /// What is wrong with it.
+        /// Why it is unavailable.
         reason: String,
     },
-    /// It failed and is tried again later.
+    /// It failed and is backing off.
     Retry {
-        /// Failures in a row.
+        /// Consecutive failures.
         failures: u32,
-        /// How long from now.
+        /// Delay until the retry.
         in_ms: u64,
         /// The last error.
         error: String,
     },
-    /// It cannot be done as things are.
+    /// It cannot be applied in the current conditions.
     Refused(String),
-    /// It cannot be seen.
+    /// Its state could not be observed.
     Unknown(String),
-    /// A step for it is under way.
+    /// A step for it is in progress.
     Busy,
 }
 
-/// Decides what is to be done.
+/// Computes the plan for a host.
 ///
-/// Pure: the same arguments make the same plan. Objects without our label are never named by an action (STATE-8),
-/// except those of a [takeover]; a state that is satisfied makes an empty plan (STATE-11); nothing is taken away that `allowed` does not allow.
+/// This is a pure function. No action touches an unlabelled object (STATE-8), except in a takeover. A satisfied state
+/// yields an empty plan (STATE-11), and destructive actions are limited by `allowed`.
 pub fn plan(
     desired: &DesiredState,
     actual: &Actual,
     allowed: &Allowed,
-    memory: &Memory,
+    retries: &RetryState,
     now: Moment,
 ) -> Plan {
     let mut planner =
-        Planner { desired, actual, allowed, memory, now, plan: Plan::default(), missing: BTreeMap::new() };
-    networks::make(&mut planner);
-    volumes::make(&mut planner);
+        Planner { desired, actual, allowed, retries, now, plan: Plan::default(), missing: BTreeMap::new() };
+    networks::create(&mut planner);
+    volumes::create(&mut planner);
     files::write(&mut planner);
     takeover::plan(&mut planner);
     containers::reconcile(&mut planner);
@@ -124,24 +119,24 @@ pub fn plan(
     planner.plan
 }
 
-/// What all the deciding modules share.
+/// Context shared by the planning modules.
 pub(crate) struct Planner<'a> {
     pub(crate) desired: &'a DesiredState,
     pub(crate) actual: &'a Actual,
     pub(crate) allowed: &'a Allowed,
-    pub(crate) memory: &'a Memory,
+    pub(crate) retries: &'a RetryState,
     pub(crate) now: Moment,
     pub(crate) plan: Plan,
-    /// Items that are wanted and not there: what people call them, and why they do not come in this pass (`None`: a step
-    /// of this plan makes them).
+    /// Desired items that are missing, each with its display name and why it is held back (`None` if this plan creates
+    /// it).
     missing: BTreeMap<Item, (String, Option<String>)>,
 }
 
 impl Planner<'_> {
-    /// Plans a step, unless one for the item is under way or it failed too short a time ago.
+    /// Adds a step, unless one is in progress for the item or it is backing off.
     pub(crate) fn step(&mut self, step: Step) -> bool {
-        if let Some(why) = self.not_now(&step.item) {
-            self.hold(step.item, step.title, why);
+        if let Some(hold_reason) = self.retry_hold(&step.item) {
+            self.hold(step.item, step.title, hold_reason);
             return false;
         }
         self.missing.entry(step.item.clone()).or_insert_with(|| (step.title.clone(), None));
@@ -149,54 +144,54 @@ impl Planner<'_> {
         true
     }
 
-    fn not_now(&self, item: &Item) -> Option<Why> {
-        if self.memory.is_busy(item) {
-            return Some(Why::Busy);
+    fn retry_hold(&self, item: &Item) -> Option<HoldReason> {
+        if self.retries.is_busy(item) {
+            return Some(HoldReason::Busy);
         }
-        let attempts = self.memory.attempts(item).filter(|attempts| attempts.retry_at > self.now)?;
+        let attempts = self.retries.attempts(item).filter(|attempts| attempts.retry_at > self.now)?;
         if attempts.refused {
-            return Some(Why::Refused(attempts.error.clone()));
+            return Some(HoldReason::Refused(attempts.error.clone()));
         }
         let in_ms = attempts.retry_at.0.saturating_sub(self.now.0);
-        Some(Why::Retry { failures: attempts.failures, in_ms, error: attempts.error.clone() })
+        Some(HoldReason::Retry { failures: attempts.failures, in_ms, error: attempts.error.clone() })
     }
 
-    /// Says that an item is not touched, and why.
-    pub(crate) fn hold(&mut self, item: Item, title: String, why: Why) {
-        let reason = match &why {
-            Why::Retry { error, .. } => error.clone(),
+    /// Records that an item is held back.
+    pub(crate) fn hold(&mut self, item: Item, title: String, hold_reason: HoldReason) {
+        let reason = match &hold_reason {
+            HoldReason::Retry { error, .. } => error.clone(),
             other => other.to_string(),
         };
         self.missing.insert(item.clone(), (title.clone(), Some(reason)));
-        self.plan.held.push(Held { item, title, why });
+        self.plan.held.push(Held { item, title, reason: hold_reason });
     }
 
-    /// Whether a step of this plan is about this item.
+    /// Whether this plan has a step for the item.
     pub(crate) fn is_planned(&self, item: &Item) -> bool {
         matches!(self.missing.get(item), Some((_, None)))
     }
 
-    /// Which of the items that something needs are made by this plan; an error when one will not be there.
-    pub(crate) fn needs(&self, items: impl IntoIterator<Item = Item>) -> Result<Vec<Item>, Why> {
+    /// Returns the dependencies that this plan creates, or an error if one is held back.
+    pub(crate) fn needs(&self, items: impl IntoIterator<Item = Item>) -> Result<Vec<Item>, HoldReason> {
         let mut needs = Vec::new();
         for item in items {
             match self.missing.get(&item) {
                 None => {}
                 Some((_, None)) => needs.push(item),
                 Some((title, Some(reason))) => {
-                    return Err(Why::Needs { title: title.clone(), reason: reason.clone() });
+                    return Err(HoldReason::Needs { title: title.clone(), reason: reason.clone() });
                 }
             }
         }
         Ok(needs)
     }
 
-    /// Why nothing may be removed at all now.
-    pub(crate) const fn removal_lock(&self) -> Option<Why> {
+    /// Returns why no removals are allowed in this pass, if so.
+    pub(crate) const fn removal_lock(&self) -> Option<HoldReason> {
         if !self.allowed.fresh {
-            Some(Why::NotFresh)
+            Some(HoldReason::NotFresh)
         } else if self.allowed.adopt {
-            Some(Why::Adopt)
+            Some(HoldReason::Adopt)
         } else {
             None
         }
@@ -204,33 +199,33 @@ impl Planner<'_> {
 }
 
 impl Plan {
-    /// Whether nothing begins. Things may wait all the same.
+    /// Whether the plan has no steps. Items may still be held.
     pub fn is_idle(&self) -> bool {
         self.steps.is_empty()
     }
 
-    /// Whether a container that may run is stopped or taken away.
+    /// Whether the plan stops or removes a container that may be running.
     pub fn stops_any(&self) -> bool {
         self.steps.iter().flat_map(|step| &step.actions).any(Action::stops)
     }
 
-    /// Whether everything is as it should be.
+    /// Whether the host matches the desired state.
     pub fn is_satisfied(&self) -> bool {
         self.steps.is_empty() && self.held.is_empty()
     }
 
-    /// Whether the plan says anything about an item: what it does not name needs no memory.
+    /// Whether the plan has a step or hold for the item. Other items need no retry state.
     pub fn mentions(&self, item: &Item) -> bool {
         self.steps.iter().any(|step| step.item == *item) || self.held.iter().any(|held| held.item == *item)
     }
 
-    /// What is reported of the items that are not as they should be (STATE-10). Meant for a plan that was made after
-    /// everything of the last one ended.
-    pub fn items(&self, memory: &Memory, now: Moment) -> Vec<ItemResult> {
-        self.held.iter().map(|held| held.result(memory, now)).collect()
+    /// Returns the report entries of the held items (STATE-10). Call it on a plan computed after all steps of the
+    /// previous one ended.
+    pub fn items(&self, retries: &RetryState, now: Moment) -> Vec<ItemResult> {
+        self.held.iter().map(|held| held.result(retries, now)).collect()
     }
 
-    /// Whether anything of a section begins or waits.
+    /// Whether the plan has a step or hold in this section.
     pub fn concerns(&self, section: Section) -> bool {
         self.steps.iter().any(|step| step.item.section() == section)
             || self.held.iter().any(|held| held.item.section() == section)
@@ -238,15 +233,15 @@ impl Plan {
 }
 
 impl Held {
-    fn result(&self, memory: &Memory, now: Moment) -> ItemResult {
-        let attempts = memory.attempts(&self.item);
-        let state = match &self.why {
-            Why::Retry { .. } => ItemState::Failed,
-            Why::Refused(_) | Why::Budget => ItemState::Refused,
+    fn result(&self, retries: &RetryState, now: Moment) -> ItemResult {
+        let attempts = retries.attempts(&self.item);
+        let state = match &self.reason {
+            HoldReason::Retry { .. } => ItemState::Failed,
+            HoldReason::Refused(_) | HoldReason::Budget => ItemState::Refused,
             _ => ItemState::Held,
         };
-        let error = match &self.why {
-            Why::Retry { error, .. } => error.clone(),
+        let error = match &self.reason {
+            HoldReason::Retry { error, .. } => error.clone(),
             other => other.to_string(),
         };
         ItemResult {

@@ -1,5 +1,5 @@
-//! The health of a replica that the host itself asks, by `http` or `tcp`: a machine that says when to ask, counts the
-//! answers and keeps the thresholds (R68). It asks nothing; `host-drivers` does.
+//! State machine for the `http` and `tcp` health checks that the agent runs itself. It schedules checks and applies the
+//! thresholds (R68); `host-drivers` performs the I/O.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use host_proto::Moment;
 use host_proto::desired::Health;
 use host_proto::report::HealthState;
 
-/// While it is not known whether a replica works, it is asked at least this often: a rollout waits for the answer.
-const EAGER: Duration = Duration::from_secs(1);
-/// No check is asked more often than this, whatever a file says.
-const SHORTEST: Duration = Duration::from_millis(100);
+/// Maximum check interval while a replica is not healthy, because a rollout is waiting for the result.
+const STARTUP_INTERVAL: Duration = Duration::from_secs(1);
+/// Lower bound for the configured interval and timeout.
+const MIN_DURATION: Duration = Duration::from_millis(100);
 
-/// The check of one replica.
+/// The health check of one replica.
 #[derive(Debug, Clone)]
 pub struct Probe {
     settings: Health,
@@ -22,11 +22,11 @@ pub struct Probe {
     failures: u32,
     last_counted: Option<Moment>,
     next: Moment,
-    asking: bool,
+    in_flight: bool,
 }
 
 impl Probe {
-    /// A replica was started.
+    /// Creates the probe for a replica that started at `started`.
     pub fn new(settings: Health, started: Moment) -> Self {
         Self {
             settings,
@@ -36,40 +36,38 @@ impl Probe {
             failures: 0,
             last_counted: None,
             next: started,
-            asking: false,
+            in_flight: false,
         }
     }
 
-    /// What is known.
     pub const fn state(&self) -> HealthState {
         self.state
     }
 
-    /// What is asked and how.
     pub const fn settings(&self) -> &Health {
         &self.settings
     }
 
-    /// How long an answer may take.
+    /// Returns the timeout for one check.
     pub fn timeout(&self) -> Duration {
-        Duration::from_millis(self.settings.timeout_ms).max(SHORTEST)
+        Duration::from_millis(self.settings.timeout_ms).max(MIN_DURATION)
     }
 
-    /// When to ask next; `None` while an answer is awaited.
+    /// Returns when the next check is due, or `None` while one is in flight.
     pub fn due_at(&self) -> Option<Moment> {
-        (!self.asking).then_some(self.next)
+        (!self.in_flight).then_some(self.next)
     }
 
-    /// It is being asked.
-    pub fn ask(&mut self) {
-        self.asking = true;
+    /// Marks a check as in flight.
+    pub fn start_check(&mut self) {
+        self.in_flight = true;
     }
 
-    /// It answered, well or not. Returns the new state when it is another one.
-    pub fn answer(&mut self, now: Moment, works: bool) -> Option<HealthState> {
-        self.asking = false;
+    /// Records a check result. Returns the new state if it changed.
+    pub fn record_result(&mut self, now: Moment, passed: bool) -> Option<HealthState> {
+        self.in_flight = false;
         let before = self.state;
-        if works {
+        if passed {
             self.failures = 0;
             self.successes = self.successes.saturating_add(1);
             if self.successes >= self.settings.success_threshold.max(1) {
@@ -79,18 +77,21 @@ impl Probe {
             self.successes = 0;
             self.count_failure(now);
         }
-        let pause =
-            if self.state == HealthState::Healthy { self.interval() } else { self.interval().min(EAGER) };
-        self.next = now + pause;
+        let delay = if self.state == HealthState::Healthy {
+            self.interval()
+        } else {
+            self.interval().min(STARTUP_INTERVAL)
+        };
+        self.next = now + delay;
         (self.state != before).then_some(self.state)
     }
 
     fn interval(&self) -> Duration {
-        Duration::from_millis(self.settings.interval_ms).max(SHORTEST)
+        Duration::from_millis(self.settings.interval_ms).max(MIN_DURATION)
     }
 
-    /// Failures count once per interval, however eagerly it is asked, and not in the start period of a replica that never
-    /// worked: `retries × interval` is what a person wrote.
+    /// While starting, failures count once per configured interval despite the faster checks, and not during the start
+    /// period, so that `retries × interval` keeps its meaning.
     fn count_failure(&mut self, now: Moment) {
         let starting = self.state == HealthState::Starting;
         if starting && now.since(self.started) < Duration::from_millis(self.settings.start_period_ms) {
@@ -123,19 +124,19 @@ mod tests {
         }
     }
 
-    /// Asks whenever it is due until `until`; returns the changes with their times.
-    fn drive(probe: &mut Probe, until: u64, works: impl Fn(u64) -> bool) -> Vec<(u64, HealthState)> {
+    /// Runs every due check up to `until`, and returns the state changes with their times.
+    fn drive(probe: &mut Probe, until: u64, passed: impl Fn(u64) -> bool) -> Vec<(u64, HealthState)> {
         let mut changes = Vec::new();
         while let Some(at) = probe.due_at().filter(|at| at.0 <= until) {
-            probe.ask();
+            probe.start_check();
             assert_eq!(probe.due_at(), None);
-            changes.extend(probe.answer(at, works(at.0)).map(|state| (at.0, state)));
+            changes.extend(probe.record_result(at, passed(at.0)).map(|state| (at.0, state)));
         }
         changes
     }
 
     #[test]
-    fn a_replica_that_comes_up_late_is_healthy_after_so_many_successes_in_a_row() {
+    fn slow_replica_is_healthy_after_the_success_threshold() {
         let mut probe = Probe::new(settings(), Moment(0));
         let changes = drive(&mut probe, 60_000, |at| at >= 3_000);
         assert_eq!(changes, [(4_000, HealthState::Healthy)]);

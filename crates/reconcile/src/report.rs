@@ -1,5 +1,5 @@
-//! What a host says of its replicas: what was seen, what waits and what failed, in one item each (CONNECT-3, R27). And the
-//! watch for containers that an engine starts again and again.
+//! Builds replica reports from the observed state, the plan and the retry state (CONNECT-3, R27), and detects crash
+//! loops.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -10,24 +10,24 @@ use host_proto::id::ReplicaId;
 use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
 use host_proto::{DesiredState, Moment};
 
-use crate::actual::{Actual, Container, ContainerState, Seen};
-use crate::containers::{sources, writers};
+use crate::actual::{Actual, Container, ContainerState, Observed};
+use crate::containers::{dependencies, writers};
 use crate::images::pull_name;
 use crate::item::Item;
-use crate::memory::Memory;
-use crate::plan::{Plan, Why};
+use crate::memory::RetryState;
+use crate::plan::{HoldReason, Plan};
 
-/// Restarts are counted over this long.
+/// Window for counting restarts.
 pub const CRASH_WINDOW: Duration = Duration::from_secs(60);
-/// So many restarts within the window are a crash loop.
-pub const CRASHES: usize = 3;
-/// A container that has run this long since its last restart is out of the loop.
+/// Number of restarts within the window that indicates a crash loop.
+pub const CRASH_LOOP_RESTARTS: usize = 3;
+/// A crash loop ends once the container has run this long without a restart.
 pub const STEADY_AFTER: Duration = Duration::from_secs(10);
 
-/// Sees containers that are started again and again, although each single look finds them running.
+/// Detects containers that restart repeatedly even though each observation finds them running.
 #[derive(Debug, Clone, Default)]
-pub struct CrashWatch {
-    seen: BTreeMap<String, Restarts>,
+pub struct CrashLoopDetector {
+    restarts: BTreeMap<String, Restarts>,
 }
 
 #[derive(Debug, Clone)]
@@ -36,59 +36,58 @@ struct Restarts {
     at: VecDeque<Moment>,
 }
 
-impl CrashWatch {
-    /// Takes in a look at the containers.
+impl CrashLoopDetector {
+    /// Updates the restart history from an observation.
     pub fn observe(&mut self, now: Moment, actual: &Actual) {
-        let Seen::Known(containers) = &actual.containers else { return };
-        let there: BTreeSet<&str> = containers.iter().map(|container| container.id.as_str()).collect();
-        self.seen.retain(|id, _| there.contains(id.as_str()));
+        let Observed::Known(containers) = &actual.containers else { return };
+        let present: BTreeSet<&str> = containers.iter().map(|container| container.id.as_str()).collect();
+        self.restarts.retain(|id, _| present.contains(id.as_str()));
         for container in containers {
             let Some(count) = container.details.as_ref().map(|details| details.restarts) else { continue };
-            let seen = self
-                .seen
+            let observed = self
+                .restarts
                 .entry(container.id.clone())
                 .or_insert_with(|| Restarts { count, at: VecDeque::new() });
-            // The engine counts from zero again after a start by hand.
-            for _ in 0..count.saturating_sub(seen.count).min(CRASHES as u64) {
-                seen.at.push_back(now);
+            // The engine resets the count after a manual start.
+            for _ in 0..count.saturating_sub(observed.count).min(CRASH_LOOP_RESTARTS as u64) {
+                observed.at.push_back(now);
             }
-            seen.count = count;
-            while seen.at.len() > CRASHES || seen.at.front().is_some_and(|at| now.since(*at) > CRASH_WINDOW) {
-                seen.at.pop_front();
+            observed.count = count;
+            while observed.at.len() > CRASH_LOOP_RESTARTS
+                || observed.at.front().is_some_and(|at| now.since(*at) > CRASH_WINDOW)
+            {
+                observed.at.pop_front();
             }
         }
     }
 
     /// Whether a container is in a crash loop.
     pub fn is_looping(&self, now: Moment, container: &str) -> bool {
-        self.seen.get(container).is_some_and(|seen| {
-            seen.at.len() >= CRASHES && seen.at.back().is_some_and(|at| now.since(*at) < STEADY_AFTER)
+        self.restarts.get(container).is_some_and(|observed| {
+            observed.at.len() >= CRASH_LOOP_RESTARTS
+                && observed.at.back().is_some_and(|at| now.since(*at) < STEADY_AFTER)
         })
     }
 }
 
-/// What reports are made from.
+/// Inputs for building reports.
 #[derive(Debug, Clone, Copy)]
-pub struct Sight<'a> {
-    /// What is wanted; absent before the first state.
+pub struct ReportContext<'a> {
+    /// Absent before the first state.
     pub desired: Option<&'a DesiredState>,
-    /// What was seen.
     pub actual: &'a Actual,
-    /// What waits.
     pub plan: &'a Plan,
-    /// What was tried.
-    pub memory: &'a Memory,
-    /// Who is started again and again.
-    pub crashes: &'a CrashWatch,
-    /// The time of the look.
+    pub retries: &'a RetryState,
+    pub crashes: &'a CrashLoopDetector,
+    /// Time of the observation.
     pub now: Moment,
 }
 
-/// One item for each container of ours and for each replica of the state that has none. `None` while the engine does not
-/// answer: nothing is known then (R29).
-pub fn reports(sight: &Sight<'_>) -> Option<Vec<ReplicaReport>> {
-    let containers = sight.actual.containers.known()?;
-    let specs: BTreeMap<&ReplicaId, &ReplicaSpec> = sight
+/// Returns one report per managed container and per desired replica without one. Returns `None` while the engine does
+/// not respond (R29).
+pub fn reports(context: &ReportContext<'_>) -> Option<Vec<ReplicaReport>> {
+    let containers = context.actual.containers.known()?;
+    let specs: BTreeMap<&ReplicaId, &ReplicaSpec> = context
         .desired
         .iter()
         .flat_map(|desired| &desired.replicas)
@@ -97,28 +96,32 @@ pub fn reports(sight: &Sight<'_>) -> Option<Vec<ReplicaReport>> {
     let mut reports: BTreeMap<&ReplicaId, ReplicaReport> = BTreeMap::new();
     for container in containers {
         let spec = specs.get(&container.replica_id).copied();
-        let right = spec.is_some_and(|spec| spec.spec_hash == container.spec_hash);
-        if right || !reports.contains_key(&container.replica_id) {
-            reports.insert(&container.replica_id, of_container(sight, container, spec));
+        let is_current = spec.is_some_and(|spec| spec.spec_hash == container.spec_hash);
+        if is_current || !reports.contains_key(&container.replica_id) {
+            reports.insert(&container.replica_id, container_report(context, container, spec));
         }
     }
     for spec in specs.into_values() {
         let wanted = matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped | DesiredRun::Job);
         if wanted && !reports.contains_key(&spec.replica_id) {
-            reports.insert(&spec.replica_id, without_container(sight, spec));
+            reports.insert(&spec.replica_id, missing_container_report(context, spec));
         }
     }
     Some(reports.into_values().collect())
 }
 
-fn of_container(sight: &Sight<'_>, container: &Container, spec: Option<&ReplicaSpec>) -> ReplicaReport {
+fn container_report(
+    context: &ReportContext<'_>,
+    container: &Container,
+    spec: Option<&ReplicaSpec>,
+) -> ReplicaReport {
     let item = Item::Replica(container.replica_id.clone());
-    let health = spec.map_or(container.health, |spec| container.health_by(&spec.health.check));
-    let failed = failure(sight, &item, spec);
-    let held = held(sight, &item);
-    let state = state_of(sight, container, health, spec);
+    let health = spec.map_or(container.health, |spec| container.effective_health(&spec.health.check));
+    let failed = failure(context, &item, spec);
+    let held = held_message(context, &item);
+    let state = state_of(context, container, health, spec);
     let details = container.details.clone().unwrap_or_default();
-    let runs = container.state == ContainerState::Running;
+    let is_running = container.state == ContainerState::Running;
     // A server that is stopped exits with 0 too, and the control plane would take that for completion.
     let hides_success = spec.is_some_and(|it| it.restart.policy == RestartPolicy::UnlessCompleted)
         && state == ReplicaState::Exited
@@ -131,7 +134,7 @@ fn of_container(sight: &Sight<'_>, container: &Container, spec: Option<&ReplicaS
         spec_hash: container.spec_hash.clone(),
         container_id: Some(container.id.clone()),
         state,
-        health: if runs { health } else { HealthState::None },
+        health: if is_running { health } else { HealthState::None },
         started_at: details.started_at,
         exit_code: details.exit_code.or(container.exit_code).filter(|code| *code != 0 || !hides_success),
         oom_killed: details.oom_killed,
@@ -147,14 +150,16 @@ fn of_container(sight: &Sight<'_>, container: &Container, spec: Option<&ReplicaS
         resolved_image: details.resolved_image,
         anonymous_volumes: anonymous_volumes(container, spec),
         warning: spec.and_then(|spec| {
-            let second_writer =
-                sight.desired.filter(|_| runs).and_then(|it| writers::warning(it, sight.actual, spec));
-            second_writer.or_else(|| crate::uploads::warning(sight.actual, spec)).or(details.warning)
+            let second_writer = context
+                .desired
+                .filter(|_| is_running)
+                .and_then(|it| writers::warning(it, context.actual, spec));
+            second_writer.or_else(|| crate::uploads::warning(context.actual, spec)).or(details.warning)
         }),
     }
 }
 
-/// An external volume can have a generated name too, and must never be taken for one of ours.
+/// An external volume can have a generated name too, and must never be mistaken for an anonymous one.
 fn anonymous_volumes(container: &Container, spec: Option<&ReplicaSpec>) -> BTreeMap<String, String> {
     let mut volumes = container.anonymous_volumes.clone();
     volumes.retain(|target, _| spec.is_some_and(|spec| spec.mounts.iter().all(|it| it.target != *target)));
@@ -162,21 +167,21 @@ fn anonymous_volumes(container: &Container, spec: Option<&ReplicaSpec>) -> BTree
 }
 
 fn state_of(
-    sight: &Sight<'_>,
+    context: &ReportContext<'_>,
     container: &Container,
     health: HealthState,
     spec: Option<&ReplicaSpec>,
 ) -> ReplicaState {
     let item = Item::Replica(container.replica_id.clone());
     let unwanted = spec.is_none_or(|spec| spec.desired != DesiredRun::Running);
-    if unwanted && sight.memory.is_stuck(&item) {
+    if unwanted && context.retries.is_stuck(&item) {
         return ReplicaState::Stuck;
     }
-    if unwanted && container.is_active() && sight.memory.is_busy(&item) {
+    if unwanted && container.is_active() && context.retries.is_busy(&item) {
         return ReplicaState::Removing;
     }
     match container.state {
-        ContainerState::Running if sight.crashes.is_looping(sight.now, &container.id) => {
+        ContainerState::Running if context.crashes.is_looping(context.now, &container.id) => {
             ReplicaState::Restarting
         }
         ContainerState::Running => match health {
@@ -187,10 +192,10 @@ fn state_of(
         ContainerState::Paused => ReplicaState::Running,
         ContainerState::Restarting => ReplicaState::Restarting,
         ContainerState::Removing => ReplicaState::Removing,
-        ContainerState::Created | ContainerState::Exited if sight.memory.failures(&item) > 0 => {
+        ContainerState::Created | ContainerState::Exited if context.retries.failures(&item) > 0 => {
             ReplicaState::Failed
         }
-        ContainerState::Created if waits(sight, &item) => ReplicaState::Held,
+        ContainerState::Created if is_blocked(context, &item) => ReplicaState::Held,
         ContainerState::Created => ReplicaState::Creating,
         ContainerState::Exited => ReplicaState::Exited,
         ContainerState::Dead => ReplicaState::Failed,
@@ -198,46 +203,46 @@ fn state_of(
     }
 }
 
-fn without_container(sight: &Sight<'_>, spec: &ReplicaSpec) -> ReplicaReport {
+fn missing_container_report(context: &ReportContext<'_>, spec: &ReplicaSpec) -> ReplicaReport {
     let item = Item::Replica(spec.replica_id.clone());
-    let failed = failure(sight, &item, Some(spec));
+    let failed = failure(context, &item, Some(spec));
     let state = match &failed {
         Some(_) => ReplicaState::Failed,
-        None if waits(sight, &item) => ReplicaState::Held,
+        None if is_blocked(context, &item) => ReplicaState::Held,
         None => ReplicaState::Creating,
     };
     let ids = (spec.replica_id.clone(), spec.service_id.clone(), spec.release_id.clone());
-    let held_reason = held(sight, &item);
-    ReplicaReport { last_error: failed, held_reason, ..ReplicaReport::of(ids, &spec.spec_hash, state) }
+    let held_reason = held_message(context, &item);
+    ReplicaReport { last_error: failed, held_reason, ..ReplicaReport::new(ids, &spec.spec_hash, state) }
 }
 
-/// The last error of the replica itself, of its image, of what it is attached to, or of what the plan says cannot be.
-fn failure(sight: &Sight<'_>, item: &Item, spec: Option<&ReplicaSpec>) -> Option<String> {
-    let own = sight.memory.attempts(item).map(|attempts| attempts.error.clone());
+/// Returns the last error of the replica, its image or its dependencies, or why the plan refused it.
+fn failure(context: &ReportContext<'_>, item: &Item, spec: Option<&ReplicaSpec>) -> Option<String> {
+    let own = context.retries.attempts(item).map(|attempts| attempts.error.clone());
     let image = || {
         let image = pull_name(&spec?.image);
         let item = Item::Image(image.clone());
-        let error = match why(sight, &item) {
-            Some(Why::Refused(reason)) => reason,
-            _ => &sight.memory.attempts(&item)?.error,
+        let error = match find_hold(context, &item) {
+            Some(HoldReason::Refused(reason)) => reason,
+            _ => &context.retries.attempts(&item)?.error,
         };
         Some(format!("image {image}: {error}"))
     };
-    let refused = || match why(sight, item)? {
-        Why::Refused(reason) => Some(reason.clone()),
+    let refused = || match find_hold(context, item)? {
+        HoldReason::Refused(reason) => Some(reason.clone()),
         _ => None,
     };
-    own.or_else(image).or_else(|| source(sight, spec?)).or_else(refused)
+    own.or_else(image).or_else(|| dependency_error(context, spec?)).or_else(refused)
 }
 
-/// The last error of a network, volume or file that a replica needs.
-fn source(sight: &Sight<'_>, spec: &ReplicaSpec) -> Option<String> {
-    sources(spec).into_iter().find_map(|item| {
-        let attempts = sight.memory.attempts(&item)?;
-        let listed = sight.desired?;
+/// Returns the last error of a network, volume or file that the replica depends on.
+fn dependency_error(context: &ReportContext<'_>, spec: &ReplicaSpec) -> Option<String> {
+    dependencies(spec).into_iter().find_map(|item| {
+        let attempts = context.retries.attempts(&item)?;
+        let desired = context.desired?;
         let name = match &item {
-            Item::Network(id) => listed.networks.iter().find(|it| it.id == *id).map(|it| &it.name),
-            Item::Volume(id) => listed.volumes.iter().find(|it| it.id == *id).map(|it| &it.name),
+            Item::Network(id) => desired.networks.iter().find(|it| it.id == *id).map(|it| &it.name),
+            Item::Volume(id) => desired.volumes.iter().find(|it| it.id == *id).map(|it| &it.name),
             _ => None,
         };
         let name = name.map(|name| format!(" {name}")).unwrap_or_default();
@@ -250,28 +255,31 @@ fn source(sight: &Sight<'_>, spec: &ReplicaSpec) -> Option<String> {
     })
 }
 
-fn why<'a>(sight: &Sight<'a>, item: &Item) -> Option<&'a Why> {
-    sight.plan.held.iter().find(|held| held.item == *item).map(|held| &held.why)
+fn find_hold<'a>(context: &ReportContext<'a>, item: &Item) -> Option<&'a HoldReason> {
+    context.plan.held.iter().find(|held| held.item == *item).map(|held| &held.reason)
 }
 
-/// Why it waits; nothing when a step is under way.
-fn held(sight: &Sight<'_>, item: &Item) -> Option<String> {
-    why(sight, item).filter(|why| !matches!(why, Why::Busy)).map(ToString::to_string)
+/// Describes why the item is held, unless its step is in progress.
+fn held_message(context: &ReportContext<'_>, item: &Item) -> Option<String> {
+    find_hold(context, item)
+        .filter(|hold_reason| !matches!(hold_reason, HoldReason::Busy))
+        .map(ToString::to_string)
 }
 
-/// Whether it waits for something other than a step that is under way.
-fn waits(sight: &Sight<'_>, item: &Item) -> bool {
-    match why(sight, item) {
-        None | Some(Why::Busy) => false,
-        Some(Why::Needs { reason, .. }) => *reason != Why::Busy.to_string(),
+/// Whether the item waits for something other than a step in progress.
+fn is_blocked(context: &ReportContext<'_>, item: &Item) -> bool {
+    match find_hold(context, item) {
+        None | Some(HoldReason::Busy) => false,
+        Some(HoldReason::Needs { reason, .. }) => *reason != HoldReason::Busy.to_string(),
         Some(_) => true,
     }
 }
 
 fn address(container: &Container, spec: Option<&ReplicaSpec>) -> Option<IpAddr> {
-    let seen: BTreeSet<IpAddr> = container.networks.values().flatten().map(|ip| IpAddr::V4(*ip)).collect();
+    let observed: BTreeSet<IpAddr> =
+        container.networks.values().flatten().map(|ip| IpAddr::V4(*ip)).collect();
     let first = spec.and_then(|spec| spec.networks.first()).map(|attachment| IpAddr::V4(attachment.ip));
-    first.filter(|ip| seen.contains(ip)).or_else(|| seen.first().copied())
+    first.filter(|ip| observed.contains(ip)).or_else(|| observed.first().copied())
 }
 
 /// A stopped container has no address, but takes those of its specification when it starts again.

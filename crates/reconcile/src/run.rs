@@ -1,6 +1,6 @@
-//! In which order the steps of a plan begin: phase by phase, and within a phase as soon as what a step needs is done. Steps
-//! that need nothing of each other may run at the same time. A step whose need failed is skipped; the others go on
-//! (STATE-10). Knows nothing of how a step is done.
+//! Schedules the steps of a plan: phase by phase, and within a phase as soon as a step's dependencies succeed.
+//! Independent steps may run concurrently. A step whose dependency failed is skipped, and the others continue
+//! (STATE-10). Executing steps is up to the caller.
 
 use std::collections::BTreeSet;
 
@@ -9,83 +9,82 @@ use host_proto::desired::registry_of;
 use crate::item::{Item, Phase};
 use crate::plan::{Plan, Step};
 
-/// Steps at a time that are no pulls: they are mostly waiting for the engine, and an engine has other work too.
-const STEPS_AT_A_TIME: usize = 8;
-/// Pulls at a time. They take none of the places of other steps: a registry may send little for hours.
-const PULLS_AT_A_TIME: usize = 8;
-/// Of those, pulls of one registry: one that says nothing holds up no other.
-const PULLS_OF_A_REGISTRY: usize = 3;
+/// Maximum number of concurrent steps other than pulls. They mostly wait for the engine, which has other work too.
+const MAX_CONCURRENT_STEPS: usize = 8;
+/// Maximum number of concurrent pulls. They have their own limit because a slow registry can take hours.
+const MAX_CONCURRENT_PULLS: usize = 8;
+/// Maximum number of concurrent pulls per registry, so that a stalled registry does not block others.
+const MAX_PULLS_PER_REGISTRY: usize = 3;
 
-/// Whether a step about `item` may begin beside those that are under way.
-pub fn has_room<'a>(under_way: impl Iterator<Item = &'a Item> + Clone, item: &Item) -> bool {
-    let pulls = under_way.clone().filter_map(|other| match other {
+/// Whether a step for `item` fits within the concurrency limits.
+pub fn has_capacity<'a>(in_progress: impl Iterator<Item = &'a Item> + Clone, item: &Item) -> bool {
+    let pulls = in_progress.clone().filter_map(|other| match other {
         Item::Image(image) => Some(image),
         _ => None,
     });
     let Item::Image(image) = item else {
-        return under_way.count() - pulls.count() < STEPS_AT_A_TIME;
+        return in_progress.count() - pulls.count() < MAX_CONCURRENT_STEPS;
     };
-    let of_same = pulls.clone().filter(|other| registry_of(other) == registry_of(image));
-    pulls.clone().count() < PULLS_AT_A_TIME && of_same.count() < PULLS_OF_A_REGISTRY
+    let same_registry = pulls.clone().filter(|other| registry_of(other) == registry_of(image));
+    pulls.clone().count() < MAX_CONCURRENT_PULLS && same_registry.count() < MAX_PULLS_PER_REGISTRY
 }
 
-/// A plan that is being carried out.
+/// A plan in execution.
 #[derive(Debug)]
 pub struct Run {
     waiting: Vec<Step>,
     running: Vec<(Phase, Item)>,
     failed: BTreeSet<Item>,
-    undone: BTreeSet<Item>,
+    unfinished: BTreeSet<Item>,
 }
 
 impl Run {
-    /// Begins with a plan.
     pub fn new(plan: Plan) -> Self {
-        let undone = plan.steps.iter().map(|step| step.item.clone()).collect();
-        Self { waiting: plan.steps, running: Vec::new(), failed: BTreeSet::new(), undone }
+        let unfinished = plan.steps.iter().map(|step| step.item.clone()).collect();
+        Self { waiting: plan.steps, running: Vec::new(), failed: BTreeSet::new(), unfinished }
     }
 
-    /// A step of this phase that may begin now, among those for which there is room. The caller does it, and says how it
-    /// went by [`Run::end`].
-    pub fn next(&mut self, phase: Phase, has_room: impl Fn(&Item) -> bool) -> Option<Step> {
+    /// Returns a step of this phase that is ready and within the concurrency limits. The caller executes it and reports
+    /// the outcome with `Run::end`.
+    pub fn next(&mut self, phase: Phase, has_capacity: impl Fn(&Item) -> bool) -> Option<Step> {
         self.skip();
         let ready = self.waiting.iter().position(|step| {
             step.phase == phase
-                && step.needs.iter().all(|need| !self.undone.contains(need))
-                && has_room(&step.item)
+                && step.needs.iter().all(|need| !self.unfinished.contains(need))
+                && has_capacity(&step.item)
         })?;
         let step = self.waiting.remove(ready);
         self.running.push((step.phase, step.item.clone()));
         Some(step)
     }
 
-    /// Drops the steps whose needs failed, and those that need them.
+    /// Drops the steps whose dependencies failed, transitively.
     fn skip(&mut self) {
         loop {
             let failed = &self.failed;
-            let (hopeless, waiting): (Vec<Step>, Vec<Step>) = std::mem::take(&mut self.waiting)
+            let (skipped, waiting): (Vec<Step>, Vec<Step>) = std::mem::take(&mut self.waiting)
                 .into_iter()
                 .partition(|step| step.needs.iter().any(|need| failed.contains(need)));
             self.waiting = waiting;
-            if hopeless.is_empty() {
+            if skipped.is_empty() {
                 return;
             }
-            self.failed.extend(hopeless.into_iter().map(|step| step.item));
+            self.failed.extend(skipped.into_iter().map(|step| step.item));
         }
     }
 
-    /// A step ended.
+    /// Records the outcome of a step.
     pub fn end(&mut self, item: &Item, succeeded: bool) {
         self.running.retain(|(_, running)| running != item);
         if succeeded {
-            self.undone.remove(item);
+            self.unfinished.remove(item);
         } else {
             self.failed.insert(item.clone());
         }
     }
 
-    /// Whether nothing of this phase is left: the next one may begin.
-    pub fn is_over(&mut self, phase: Phase) -> bool {
+    /// Whether this phase is finished, so that the next can start.
+    pub fn is_finished(&mut self, phase: Phase) -> bool {
         self.skip();
         !self.waiting.iter().any(|step| step.phase == phase)
             && !self.running.iter().any(|(running, _)| *running == phase)
@@ -105,23 +104,23 @@ mod tests {
     }
 
     #[test]
-    fn a_registry_that_sends_nothing_holds_up_neither_other_steps_nor_other_registries() {
-        let mut under_way = Vec::new();
-        while has_room(under_way.iter(), &pull("slow.example", 0)) {
-            under_way.push(pull("slow.example", under_way.len()));
+    fn stalled_registry_blocks_neither_other_steps_nor_other_registries() {
+        let mut in_progress = Vec::new();
+        while has_capacity(in_progress.iter(), &pull("slow.example", 0)) {
+            in_progress.push(pull("slow.example", in_progress.len()));
         }
-        assert_eq!(under_way.len(), PULLS_OF_A_REGISTRY);
-        assert!(has_room(under_way.iter(), &pull("other.example", 0)));
+        assert_eq!(in_progress.len(), MAX_PULLS_PER_REGISTRY);
+        assert!(has_capacity(in_progress.iter(), &pull("other.example", 0)));
         let mut replicas = 0;
-        while has_room(under_way.iter(), &replica(0)) {
+        while has_capacity(in_progress.iter(), &replica(0)) {
             replicas += 1;
-            under_way.push(replica(replicas));
+            in_progress.push(replica(replicas));
         }
-        assert_eq!(replicas, STEPS_AT_A_TIME);
-        // Nor do other steps hold up pulls.
-        assert!(has_room(under_way.iter(), &pull("other.example", 0)));
-        let others = (0..PULLS_AT_A_TIME).map(|number| pull(&format!("r{number}.example"), number));
+        assert_eq!(replicas, MAX_CONCURRENT_STEPS);
+        // Other steps do not block pulls either.
+        assert!(has_capacity(in_progress.iter(), &pull("other.example", 0)));
+        let others = (0..MAX_CONCURRENT_PULLS).map(|number| pull(&format!("r{number}.example"), number));
         let all: Vec<Item> = others.collect();
-        assert!(!has_room(all.iter(), &pull("other.example", 0)));
+        assert!(!has_capacity(all.iter(), &pull("other.example", 0)));
     }
 }

@@ -39,13 +39,13 @@ pub(crate) fn plan(planner: &mut Planner<'_>) {
                         actions: vec![action.clone()],
                     });
                 }
-                Err(why) => planner.hold(item, title, why),
+                Err(reason) => planner.hold(item, title, reason),
             }
         }
     }
 }
 
-/// What a container still needs. One that no longer exists needs nothing.
+/// Returns the pending action for a container, or `None` if it is done or no longer exists.
 fn action(actual: &Actual, takeover: &Takeover, original: &Original) -> Option<Action> {
     let found = actual.foreign.iter().find(|it| it.id == original.id)?;
     let restart = found.compose.as_ref()?.restart.as_str();
@@ -62,13 +62,19 @@ fn action(actual: &Actual, takeover: &Takeover, original: &Original) -> Option<A
     })
 }
 
-/// What the host reports besides its replicas; `None` while the engine does not answer.
+/// Builds the host's inventory. Returns `None` while the engine does not respond.
 pub fn inventory(desired: &DesiredState, actual: &Actual) -> Option<Inventory> {
     let volumes = actual.containers.known().and(actual.volumes.known())?;
     let is_done =
         |it: &&Takeover| it.containers.iter().all(|original| action(actual, it, original).is_none());
     let mut inventory = Inventory {
-        volumes: volumes.ours.values().chain(&volumes.foreign).filter(|it| !is_sha256(it)).cloned().collect(),
+        volumes: volumes
+            .managed
+            .values()
+            .chain(&volumes.foreign)
+            .filter(|it| !is_sha256(it))
+            .cloned()
+            .collect(),
         containers: actual.foreign.clone(),
         takeovers: desired.takeovers.iter().filter(is_done).map(|it| (it.id.clone(), it.stop)).collect(),
         truncated: false,

@@ -9,8 +9,8 @@ use host_proto::id::{ReplicaId, VolumeId};
 use crate::action::Action;
 use crate::actual::Actual;
 
-/// Files that a warning names.
-const NAMED: usize = 5;
+/// Maximum number of files listed in a warning.
+const MAX_LISTED_FILES: usize = 5;
 
 /// A finished sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(crate) fn sync(desired: &DesiredState, volume: &Volume, last: Option<&Synced
     due.then(|| Action::SyncUploads { volume: volume.id.clone() })
 }
 
-/// Names the files of a replica that differ from its release.
+/// Returns a warning that lists the replica's files that differ from its release.
 pub(crate) fn warning(actual: &Actual, spec: &ReplicaSpec) -> Option<String> {
     let kept = subpaths(spec).flat_map(|(id, path)| {
         actual
@@ -45,8 +45,12 @@ pub(crate) fn warning(actual: &Actual, spec: &ReplicaSpec) -> Option<String> {
             .filter(move |it| Path::new(it).starts_with(path))
     });
     let names: Vec<&str> = kept.map(|it| it.split_once('/').map_or(".", |(_, name)| name)).collect();
-    let more = if names.len() > NAMED { format!(" and {} more", names.len() - NAMED) } else { String::new() };
-    let named = names[..names.len().min(NAMED)].join(", ");
+    let more = if names.len() > MAX_LISTED_FILES {
+        format!(" and {} more", names.len() - MAX_LISTED_FILES)
+    } else {
+        String::new()
+    };
+    let named = names[..names.len().min(MAX_LISTED_FILES)].join(", ");
     (!names.is_empty()).then(|| format!("not updated, to keep what a container wrote: {named}{more}"))
 }
 

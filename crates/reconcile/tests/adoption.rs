@@ -1,5 +1,5 @@
-//! A control plane that was restored from an older back-up: what it does not name runs on, is reached, and has its volume to
-//! itself, until a state comes that does not adopt.
+//! Adoption after the control plane is restored from an older backup: unclaimed replicas keep running, stay reachable
+//! and keep exclusive use of their volumes until a state without `adopt` arrives.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -9,13 +9,13 @@ use host_proto::DesiredState;
 use host_proto::desired::{DnsRecord, FirewallRule, ReplicaSpec, Route};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use reconcile::adoption::{Adopted, take_blocks, unclaimed, with_unclaimed};
-use reconcile::{Action, Actual, Container, ContainerState, Seen};
+use reconcile::adoption::{Adopted, reserve_unclaimed_subnets, unclaimed, with_unclaimed};
+use reconcile::{Action, Actual, Container, ContainerState, Observed};
 use serde_json::json;
 use world::{World, container, file, network, replica, volume};
 
-/// Replica `number`, the only one of its service in this release, at `10.208.<network>.<number>`; `vol_1` is its data.
-fn only(number: u32, service: &str, release: u32, network: u32) -> ReplicaSpec {
+/// Returns replica `number` as the only one of its service and release, attached to `net_<network>`.
+fn sole_replica(number: u32, service: &str, release: u32, network: u32) -> ReplicaSpec {
     let mut spec = replica(number);
     spec.service_id = format!("svc_{service}").parse().unwrap();
     spec.service = service.to_owned();
@@ -31,8 +31,8 @@ fn with_data(mut spec: ReplicaSpec) -> ReplicaSpec {
     spec
 }
 
-/// A port of the service, and its name, lead to these.
-fn lead_to(state: &mut DesiredState, service: &str, replicas: &[ReplicaSpec]) {
+/// Adds a route and a DNS record of the service that point to `replicas`.
+fn route_to(state: &mut DesiredState, service: &str, replicas: &[ReplicaSpec]) {
     let upstream =
         |spec: &ReplicaSpec| json!({"replica_id": spec.replica_id, "ip": spec.networks[0].ip, "port": 80});
     let value =
@@ -54,50 +54,52 @@ fn rule(number: u32) -> FirewallRule {
     .unwrap()
 }
 
-/// What the host ran: `kept` in its second release, with data, and `new`, which the restored server has never heard of.
+/// The state that the host ran: the second release of `kept`, with data, and `new`, which the restored server does not
+/// know.
 fn before() -> DesiredState {
     let mut state = DesiredState::empty("first", 7);
     state.networks = vec![network(1), network(2)];
     state.firewall = vec![rule(2)];
     state.volumes = vec![volume(1)];
     state.files = vec![file(1)];
-    let (kept, mut new) = (with_data(only(2, "kept", 2, 1)), only(3, "new", 1, 2));
+    let (kept, mut new) = (with_data(sole_replica(2, "kept", 2, 1)), sole_replica(3, "new", 1, 2));
     new.mounts =
         serde_json::from_str(r#"[{"type": "file", "file_id": "fil_1", "target": "/etc/x"}]"#).unwrap();
-    lead_to(&mut state, "kept", std::slice::from_ref(&kept));
-    lead_to(&mut state, "new", std::slice::from_ref(&new));
+    route_to(&mut state, "kept", std::slice::from_ref(&kept));
+    route_to(&mut state, "new", std::slice::from_ref(&new));
     state.replicas = vec![kept, new];
     state
 }
 
-/// What the restored server wants: `kept` in its first release.
+/// The restored server's state: the first release of `kept`.
 fn restored() -> DesiredState {
     let mut state = DesiredState::empty("second", 1);
     state.adopt = true;
     state.networks = vec![network(1)];
     state.volumes = vec![volume(1)];
-    let kept = with_data(only(1, "kept", 1, 1));
-    lead_to(&mut state, "kept", std::slice::from_ref(&kept));
+    let kept = with_data(sole_replica(1, "kept", 1, 1));
+    route_to(&mut state, "kept", std::slice::from_ref(&kept));
     state.replicas = vec![kept];
     state
 }
 
-/// The host on which all of `before` runs, and which is given `own` now.
+/// Returns a host that runs `before` and has just received `own`.
 fn host(before: &DesiredState, own: &DesiredState) -> World {
     let mut world = World::settled(before.clone());
-    for one in world.containers() {
-        let data = one.service_id.as_str() == "svc_kept";
-        one.volumes.extend(data.then(|| "muster-data-1".to_owned()));
+    for instance in world.containers() {
+        let data = instance.service_id.as_str() == "svc_kept";
+        instance.volumes.extend(data.then(|| "muster-data-1".to_owned()));
     }
-    tell(&mut world, before, own);
+    deliver_state(&mut world, before, own);
     world
 }
 
-fn tell(world: &mut World, before: &DesiredState, own: &DesiredState) {
-    let left = unclaimed(before, own).unwrap();
-    let seen = world.actual.containers.known().unwrap().clone();
-    let adopted = with_unclaimed(own, &left, Some(&seen), |_| false);
-    (world.desired, world.unclaimed) = (adopted.state, adopted.unclaimed);
+fn deliver_state(world: &mut World, before: &DesiredState, own: &DesiredState) {
+    let remainder = unclaimed(before, own).unwrap();
+    let observed = world.actual.containers.known().unwrap().clone();
+    let adopted = with_unclaimed(own, &remainder, Some(&observed), |_| false);
+    world.desired = adopted.state;
+    world.unclaimed = adopted.unclaimed;
 }
 
 fn upstreams<'a>(state: &'a DesiredState, route: &str) -> Vec<&'a str> {
@@ -105,18 +107,18 @@ fn upstreams<'a>(state: &'a DesiredState, route: &str) -> Vec<&'a str> {
     found.iter().flat_map(|it| &it.upstreams).map(|it| it.replica_id.as_str()).collect()
 }
 
-fn named(state: &DesiredState, name: &str) -> Vec<String> {
+fn dns_addresses(state: &DesiredState, name: &str) -> Vec<String> {
     let found = state.dns.records.iter().filter(|it| it.name == name);
     found.flat_map(|it| &it.values).map(|it| it.ip.to_string()).collect()
 }
 
 fn check(world: &World, expected: &[&str]) {
-    let shown = world.plan().to_string();
-    let shown: Vec<&str> = shown.lines().map(str::trim).collect();
-    assert_eq!(shown, expected);
+    let rendered = world.plan().to_string();
+    let rendered: Vec<&str> = rendered.lines().map(str::trim).collect();
+    assert_eq!(rendered, expected);
 }
 
-const WAITS: &str = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which is unknown to \
+const VOLUME_IN_USE: &str = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which is unknown to \
      this server; `muster hosts set HOST --adopting=false` lets this host remove it and everything else \
      unknown to this server";
 const NOT_REMOVED: [&str; 2] = [
@@ -124,20 +126,20 @@ const NOT_REMOVED: [&str; 2] = [
     "! shop/new: not removed while the host is adopting",
 ];
 
-/// What the world calls a container is its replica's title with its number.
+/// The simulated host titles a container with its replica number.
 fn not_removed() -> [String; 2] {
     NOT_REMOVED.map(|text| text.replace(": not", "-1: not"))
 }
 
 #[test]
-fn state_7_what_a_restored_server_does_not_name_is_reached_and_has_its_volume_to_itself() {
+fn state_7_unclaimed_replicas_stay_reachable_and_keep_their_volumes() {
     let world = host(&before(), &restored());
     let [kept, new] = not_removed();
-    check(&world, &["deferred:", WAITS, &kept, &new]);
+    check(&world, &["deferred:", VOLUME_IN_USE, &kept, &new]);
     let state = &world.desired;
     assert_eq!((upstreams(state, "rte_kept"), upstreams(state, "rte_new")), (vec!["rep_2"], vec!["rep_3"]));
     assert_eq!(
-        (named(state, "kept"), named(state, "new")),
+        (dns_addresses(state, "kept"), dns_addresses(state, "new")),
         (vec!["10.208.4.3".into()], vec!["10.208.4.4".into()])
     );
     assert_eq!(state.networks.iter().map(|it| it.id.as_str()).collect::<Vec<_>>(), ["net_2", "net_1"]);
@@ -146,7 +148,7 @@ fn state_7_what_a_restored_server_does_not_name_is_reached_and_has_its_volume_to
 }
 
 #[test]
-fn state_7_stable_addresses_lead_to_unknown_replicas_while_their_containers_exist() {
+fn state_7_service_addresses_keep_unclaimed_backends_while_their_containers_exist() {
     let with_stable_addresses = |mut state: DesiredState| {
         for spec in &state.replicas {
             let (at, ip) =
@@ -167,16 +169,16 @@ fn state_7_stable_addresses_lead_to_unknown_replicas_while_their_containers_exis
     assert_eq!(backends(&world), ["10.208.1.190 [10.208.4.3]", "10.208.2.190 [10.208.4.4]"]);
 
     world.containers().clear();
-    tell(&mut world, &before, &own);
+    deliver_state(&mut world, &before, &own);
     assert_eq!(backends(&world), ["10.208.1.190 [10.208.4.2]"]);
 }
 
 #[test]
-fn state_7_after_a_reboot_what_nobody_names_is_started_and_nothing_takes_its_volume() {
+fn state_7_unclaimed_replicas_restart_after_a_reboot_and_keep_their_volumes() {
     let mut world = host(&before(), &restored());
-    world.containers().iter_mut().for_each(|one| one.state = ContainerState::Exited);
+    world.containers().iter_mut().for_each(|instance| instance.state = ContainerState::Exited);
     world.fresh = false;
-    let started = ["replicas:", "+ shop/kept-1: start", "+ shop/new-1: start", "deferred:", WAITS];
+    let started = ["replicas:", "+ shop/kept-1: start", "+ shop/new-1: start", "deferred:", VOLUME_IN_USE];
     let mut expected = started.to_vec();
     expected.insert(1, "+ image nginx:1: pull");
     world.actual.images.clear();
@@ -184,50 +186,50 @@ fn state_7_after_a_reboot_what_nobody_names_is_started_and_nothing_takes_its_vol
 }
 
 #[test]
-fn state_7_what_a_person_removes_is_not_made_again_and_gives_its_volume_back() {
+fn state_7_manually_removed_unclaimed_replica_is_not_recreated_and_frees_its_volume() {
     let mut world = host(&before(), &restored());
-    world.containers().retain(|one| one.replica_id.as_str() != "rep_2");
-    tell(&mut world, &before(), &restored());
+    world.containers().retain(|instance| instance.replica_id.as_str() != "rep_2");
+    deliver_state(&mut world, &before(), &restored());
     let [_, new] = not_removed();
     check(&world, &["replicas:", "+ shop/kept-1: create container shop-web-1, start", "deferred:", &new]);
     assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_1"]);
-    assert_eq!(named(&world.desired, "kept"), ["10.208.4.2"]);
+    assert_eq!(dns_addresses(&world.desired, "kept"), ["10.208.4.2"]);
 }
 
 #[test]
-fn state_7_a_container_that_may_be_made_this_moment_counts_as_there() {
-    let left = unclaimed(&before(), &restored()).unwrap();
-    let adopted = with_unclaimed(&restored(), &left, Some(&[]), |id| id.as_str() == "rep_2");
+fn state_7_container_being_created_counts_as_existing() {
+    let remainder = unclaimed(&before(), &restored()).unwrap();
+    let adopted = with_unclaimed(&restored(), &remainder, Some(&[]), |id| id.as_str() == "rep_2");
     assert_eq!(adopted.unclaimed.iter().map(|id| id.as_str()).collect::<Vec<_>>(), ["rep_2"]);
 }
 
 #[test]
-fn state_7_what_a_history_names_once_and_takes_away_is_not_held_by_what_was_before_it() {
+fn state_7_replica_listed_once_in_the_new_epoch_is_no_longer_unclaimed() {
     let mut own = restored();
-    own.replicas.push(only(3, "new", 1, 2));
-    let left = unclaimed(&before(), &own).unwrap();
-    let left = unclaimed(&left, &restored()).unwrap();
-    assert_eq!(left.replicas.iter().map(|it| it.replica_id.as_str()).collect::<Vec<_>>(), ["rep_2"]);
-    own.replicas.push(only(2, "kept", 2, 1));
-    assert_eq!(unclaimed(&left, &own), None);
+    own.replicas.push(sole_replica(3, "new", 1, 2));
+    let remainder = unclaimed(&before(), &own).unwrap();
+    let remainder = unclaimed(&remainder, &restored()).unwrap();
+    assert_eq!(remainder.replicas.iter().map(|it| it.replica_id.as_str()).collect::<Vec<_>>(), ["rep_2"]);
+    own.replicas.push(sole_replica(2, "kept", 2, 1));
+    assert_eq!(unclaimed(&remainder, &own), None);
     let mut fenced = restored();
     fenced.fenced_replica_ids = vec!["rep_2".parse().unwrap(), "rep_3".parse().unwrap()];
     assert_eq!(unclaimed(&before(), &fenced), None, "may not start here");
 }
 
 #[test]
-fn state_7_a_port_and_a_name_of_both_lead_to_both_where_nothing_is_written() {
+fn state_7_shared_route_and_dns_name_point_to_both_without_writable_storage() {
     let (mut old, mut own) = (before(), restored());
     old.replicas[0].mounts.clear();
     own.replicas[0].mounts.clear();
     let world = host(&old, &own);
     assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_2", "rep_1"]);
-    assert_eq!(named(&world.desired, "kept"), ["10.208.4.2", "10.208.4.3"]);
+    assert_eq!(dns_addresses(&world.desired, "kept"), ["10.208.4.2", "10.208.4.3"]);
     assert!(world.plan().to_string().contains("+ shop/kept-1: create container shop-web-1, start"));
 }
 
 #[test]
-fn state_7_two_of_one_release_were_made_to_run_beside_each_other() {
+fn state_7_replicas_of_one_release_run_together() {
     let (old, mut own) = (before(), restored());
     own.replicas[0].release_id = "rel_2".parse().unwrap();
     own.replicas[0].number = 2;
@@ -237,23 +239,23 @@ fn state_7_two_of_one_release_were_made_to_run_beside_each_other() {
 }
 
 #[test]
-fn state_7_one_that_runs_once_only_waits_for_one_that_nobody_names() {
+fn state_7_singleton_waits_for_an_unclaimed_replica() {
     let (mut old, mut own) = (before(), restored());
     for spec in [&mut old.replicas[0], &mut own.replicas[0]] {
         spec.mounts.clear();
         spec.kind = host_proto::desired::Kind::Singleton;
     }
     let mut world = host(&old, &own);
-    world.containers().iter_mut().for_each(|one| one.state = ContainerState::Exited);
+    world.containers().iter_mut().for_each(|instance| instance.state = ContainerState::Exited);
     let held = "! shop/kept-1: waiting for shop-web-2 to be removed, because it is a singleton";
     assert!(world.plan().to_string().contains(held), "{}", world.plan());
     assert_eq!(upstreams(&world.desired, "rte_kept"), ["rep_2"]);
 }
 
 #[test]
-fn state_7_an_address_of_what_nobody_names_is_not_given_to_another() {
+fn state_7_address_of_an_unclaimed_replica_is_not_reused() {
     let (old, mut own) = (before(), restored());
-    own.replicas.push(only(9, "other", 1, 1));
+    own.replicas.push(sole_replica(9, "other", 1, 1));
     own.replicas[1].networks[0].ip = "10.208.4.3".parse().unwrap();
     let world = host(&old, &own);
     let held = "! shop/other-1: address 10.208.4.3 is in use by shop-web-2, which is unknown to this server";
@@ -261,24 +263,25 @@ fn state_7_an_address_of_what_nobody_names_is_not_given_to_another() {
 }
 
 #[test]
-fn the_blocks_of_what_nobody_names_are_told_as_taken() {
+fn unclaimed_subnets_are_reported_as_in_use() {
     let (old, own) = (before(), restored());
-    let left = unclaimed(&old, &own).unwrap();
-    let adopted = with_unclaimed(&own, &left, None, |_| false);
+    let remainder = unclaimed(&old, &own).unwrap();
+    let adopted = with_unclaimed(&own, &remainder, None, |_| false);
     let mut actual = Actual::empty();
-    take_blocks(&adopted, &own, &mut actual, 512);
-    let told: Vec<_> = actual.taken.known().unwrap().iter().map(|it| it.block.as_str()).collect();
-    assert_eq!(told, ["10.208.2.0/24"]);
+    reserve_unclaimed_subnets(&adopted, &own, &mut actual, 512);
+    let reported: Vec<_> = actual.used_subnets.known().unwrap().iter().map(|it| it.block.as_str()).collect();
+    assert_eq!(reported, ["10.208.2.0/24"]);
 }
 
-/// Without adoption too: a container that the state does not list has the volume until it is gone.
+/// Even without adoption, an unlisted container holds its volume until it is removed.
 #[test]
-fn a_volume_is_not_given_to_a_second_one_before_the_first_is_gone() {
+fn new_replica_waits_for_removal_of_the_volume_holder() {
     let mut old = before();
     old.replicas[1].mounts.clear();
     old.files.clear();
     let mut world = host(&old, &restored());
-    (world.desired, world.unclaimed) = (restored(), std::collections::BTreeSet::new());
+    world.desired = restored();
+    world.unclaimed = std::collections::BTreeSet::new();
     world.desired.adopt = false;
     let budget = "not removed: the desired state announced fewer removals";
     let waits = "! shop/kept-1: volume `muster-data-1` is in use by shop-web-2, which is unknown to this \
@@ -287,26 +290,26 @@ fn a_volume_is_not_given_to_a_second_one_before_the_first_is_gone() {
     check(&world, &["deferred:", &kept, &new, waits]);
     world.desired.removals.replicas = 2;
     let plan = world.plan();
-    let made = plan.steps.iter().find(|step| step.item.id() == "rep_1").unwrap();
-    assert!(made.needs.iter().any(|item| item.id() == "rep_2"), "{plan}");
+    let creation = plan.steps.iter().find(|step| step.item.id() == "rep_1").unwrap();
+    assert!(creation.needs.iter().any(|item| item.id() == "rep_2"), "{plan}");
     world.settle();
     assert_eq!(world.containers().len(), 1);
 }
 
-/// What chance decides about a replica: its service, whether each side names it, and how it is there.
-type Throw = (u32, bool, bool, u32, Option<ContainerState>);
+/// A random replica: its service, whether the old and the new state list it, its release and its container state.
+type ReplicaCase = (u32, bool, bool, u32, Option<ContainerState>);
 
-fn throw() -> impl Strategy<Value = Throw> {
-    let there = prop_oneof![
+fn replica_case() -> impl Strategy<Value = ReplicaCase> {
+    let observed_state = prop_oneof![
         Just(None),
         Just(Some(ContainerState::Running)),
         Just(Some(ContainerState::Running)),
         Just(Some(ContainerState::Exited)),
     ];
-    (0_u32..3, any::<bool>(), any::<bool>(), 1_u32..4, there)
+    (0_u32..3, any::<bool>(), any::<bool>(), 1_u32..4, observed_state)
 }
 
-fn chance(throws: &[Throw]) -> (DesiredState, DesiredState, Vec<Container>) {
+fn build_scenario(cases: &[ReplicaCase]) -> (DesiredState, DesiredState, Vec<Container>) {
     let (mut old, mut own) = (DesiredState::empty("first", 7), DesiredState::empty("second", 1));
     own.adopt = true;
     let mut containers = Vec::new();
@@ -315,22 +318,22 @@ fn chance(throws: &[Throw]) -> (DesiredState, DesiredState, Vec<Container>) {
         state.volumes = vec![volume(1)];
     }
     old.networks.push(network(2));
-    for (place, (service, first, second, release, there)) in throws.iter().enumerate() {
-        let number = u32::try_from(place).unwrap() + 1;
+    for (index, (service, first, second, release, observed_state)) in cases.iter().enumerate() {
+        let number = u32::try_from(index).unwrap() + 1;
         let name = format!("s{service}");
         let net = if *second { 1 } else { 1 + number % 2 };
-        let mut spec = only(number, &name, *release, net);
+        let mut spec = sole_replica(number, &name, *release, net);
         // Services 0 and 1 write to the volume, the last one does not.
         if *service < 2 {
             spec = with_data(spec);
         }
-        if let Some(state) = there {
-            let mut one = container(&spec, &format!("c{number}"));
-            one.state = *state;
-            one.volumes.extend((*service < 2).then(|| "muster-data-1".to_owned()));
+        if let Some(state) = observed_state {
+            let mut instance = container(&spec, &format!("c{number}"));
+            instance.state = *state;
+            instance.volumes.extend((*service < 2).then(|| "muster-data-1".to_owned()));
             let ip = (*state == ContainerState::Running).then_some(spec.networks[0].ip);
-            one.networks.insert(format!("muster-shop-{net}"), ip);
-            containers.push(one);
+            instance.networks.insert(format!("muster-shop-{net}"), ip);
+            containers.push(instance);
         }
         for (state, named) in [(&mut old, first), (&mut own, second)] {
             if *named {
@@ -341,9 +344,10 @@ fn chance(throws: &[Throw]) -> (DesiredState, DesiredState, Vec<Container>) {
     for state in [&mut old, &mut own] {
         for service in 0..3 {
             let name = format!("s{service}");
-            let of: Vec<_> = state.replicas.iter().filter(|it| it.service == name).cloned().collect();
-            if !of.is_empty() {
-                lead_to(state, &name, &of);
+            let service_replicas: Vec<_> =
+                state.replicas.iter().filter(|it| it.service == name).cloned().collect();
+            if !service_replicas.is_empty() {
+                route_to(state, &name, &service_replicas);
             }
         }
     }
@@ -354,8 +358,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn state_7_whatever_a_restored_server_names_nothing_that_runs_is_put_at_risk(throws in vec(throw(), 0..7)) {
-        let (old, own, containers) = chance(&throws);
+    fn state_7_restored_server_never_endangers_running_replicas(throws in vec(replica_case(), 0..7)) {
+        let (old, own, containers) = build_scenario(&throws);
         let Some(left) = unclaimed(&old, &own) else {
             let all = old.replicas.iter().all(|it| own.replicas.iter().any(|other| other.replica_id == it.replica_id));
             prop_assert!(all);
@@ -363,7 +367,7 @@ proptest! {
         };
         prop_assert_eq!(unclaimed(&left, &own), Some(left.clone()), "nothing is lost by saying it twice");
         let Adopted { state, unclaimed: ids } = with_unclaimed(&own, &left, Some(&containers), |_| false);
-        // What the server names is as it says.
+        // Everything that the server lists is unchanged.
         for spec in &own.replicas {
             prop_assert!(state.replicas.contains(spec) && !ids.contains(&spec.replica_id));
         }
@@ -373,23 +377,23 @@ proptest! {
         for spec in state.replicas.iter().filter(|it| ids.contains(&it.replica_id)) {
             let id = &spec.networks[0].network_id;
             prop_assert!(state.networks.iter().any(|it| it.id == *id), "its network is there");
-            // Who was reached is reached by the same port and name.
+            // It stays reachable by the same port and DNS name.
             let route = format!("rte_{}", spec.service);
             prop_assert!(upstreams(&state, &route).contains(&spec.replica_id.as_str()));
-            prop_assert!(named(&state, &spec.service).contains(&spec.networks[0].ip.to_string()));
+            prop_assert!(dns_addresses(&state, &spec.service).contains(&spec.networks[0].ip.to_string()));
         }
         let mut world = World::new(state);
-        world.actual.containers = Seen::Known(containers);
-        world.networks().ours.insert("net_1".to_owned(), "muster-shop-1".to_owned());
-        world.networks().ours.insert("net_2".to_owned(), "muster-shop-2".to_owned());
-        world.volumes().ours.insert("vol_1".to_owned(), "muster-data-1".to_owned());
+        world.actual.containers = Observed::Known(containers);
+        world.networks().managed.insert("net_1".to_owned(), "muster-shop-1".to_owned());
+        world.networks().managed.insert("net_2".to_owned(), "muster-shop-2".to_owned());
+        world.volumes().managed.insert("vol_1".to_owned(), "muster-data-1".to_owned());
         world.actual.images.insert("nginx:1".to_owned());
         world.unclaimed = ids.clone();
         let plan = world.plan();
         for action in plan.steps.iter().flat_map(|step| &step.actions) {
-            prop_assert!(!action.takes_away(), "{action:?}");
+            prop_assert!(!action.is_destructive(), "{action:?}");
         }
-        // Nobody begins to write where one of another release of his service, whom the server does not name, does.
+        // No replica starts writing to a volume that an unclaimed replica of its service writes to.
         for step in plan.steps.iter().filter(|step| step.actions.iter().any(|it| matches!(it, Action::Start { .. }))) {
             let spec = world.desired.replicas.iter().find(|it| it.replica_id.as_str() == step.item.id()).unwrap();
             let beside = world.desired.replicas.iter().any(|other| {

@@ -7,13 +7,13 @@ mod world;
 use host_proto::desired::{DesiredRun, Original, Takeover};
 use host_proto::inventory::{ComposeService, ForeignContainer, Storage, StorageMount};
 use reconcile::takeover::inventory;
-use reconcile::{Action, ContainerState, TroubleKind};
+use reconcile::{Action, ContainerState, StepErrorKind};
 use serde_json::json;
 
 use crate::world::{World, state, volume};
 
-/// Two services that each claim one volume for themselves.
-fn rivals() -> World {
+/// Returns two services that each claim exclusive access to the same volume.
+fn competing_writers() -> World {
     let mut world = World::new(state(2));
     world.desired.volumes.push(volume(1));
     for (spec, service) in world.desired.replicas.iter_mut().zip(["svc_db", "svc_postgres"]) {
@@ -46,25 +46,25 @@ fn compose_container(id: &str, running: bool) -> ForeignContainer {
 
 #[test]
 fn a_second_writer_starts_only_when_the_first_has_exited() {
-    let mut world = rivals();
+    let mut world = competing_writers();
     world.settle();
     assert_eq!(running(&mut world), ["rep_1"]);
     world.desired.replicas.remove(0);
     world.desired.removals.replicas = 1;
-    world.carry_out(world.plan(), &mut |action| action.stops().then_some(TroubleKind::Retry));
+    world.execute(world.plan(), &mut |action| action.stops().then_some(StepErrorKind::Retry));
     assert_eq!(running(&mut world), ["rep_1"], "the stop failed");
-    world.memory.retry_now();
+    world.retries.retry_now();
     world.settle();
     assert_eq!(running(&mut world), ["rep_2"]);
 }
 
 #[test]
 fn services_that_share_a_volume_on_purpose_and_jobs_run_together() {
-    let mut world = rivals();
+    let mut world = competing_writers();
     world.spec(2).sole_writer.insert("/data".to_owned(), ["svc_db".parse().unwrap()].into());
     world.settle();
     assert_eq!(running(&mut world), ["rep_1", "rep_2"]);
-    let mut world = rivals();
+    let mut world = competing_writers();
     world.spec(2).desired = DesiredRun::Job;
     world.settle();
     assert_eq!(world.container("rep_2").state, ContainerState::Created);
@@ -72,7 +72,7 @@ fn services_that_share_a_volume_on_purpose_and_jobs_run_together() {
 
 #[test]
 fn a_foreign_writer_holds_back_first_starts_restarts_and_jobs() {
-    let mut world = rivals();
+    let mut world = competing_writers();
     world.settle();
     world.spec(2).desired = DesiredRun::Job;
     world.container("rep_1").state = ContainerState::Exited;
@@ -80,7 +80,7 @@ fn a_foreign_writer_holds_back_first_starts_restarts_and_jobs() {
     let plan = world.plan();
     let waits = "waiting for wiki-db-1 to stop, because it writes to volume muster-data-1";
     assert!(
-        plan.is_idle() && plan.held.len() == 2 && plan.held.iter().all(|it| it.why.to_string() == waits),
+        plan.is_idle() && plan.held.len() == 2 && plan.held.iter().all(|it| it.reason.to_string() == waits),
         "{plan}"
     );
     world.actual.foreign[0].mounts[0].read_only = true;
@@ -90,7 +90,7 @@ fn a_foreign_writer_holds_back_first_starts_restarts_and_jobs() {
 
 #[test]
 fn a_volume_that_binds_a_host_path_waits_for_the_writer_of_that_path() {
-    let mut world = rivals();
+    let mut world = competing_writers();
     world.desired.volumes[0].options =
         serde_json::from_value(json!({"o": "bind", "device": "/srv/pg"})).unwrap();
     let mut other = ForeignContainer { image: "nginx:2".to_owned(), ..compose_container("db", true) };
@@ -126,7 +126,7 @@ fn state_8_a_takeover_stops_only_the_containers_that_it_names_and_restores_them(
     world.fresh = true;
     world.settle();
     let stopped: Vec<_> =
-        world.done.iter().filter(|it| matches!(it, Action::Suspend { .. })).cloned().collect();
+        world.executed.iter().filter(|it| matches!(it, Action::Suspend { .. })).cloned().collect();
     assert_eq!(stopped, ["app", "init", "db"].map(|id| Action::Suspend { container: id.to_owned() }));
     assert_eq!((progress(&world), &world.actual.foreign[3]), (Some(true), &before[3]));
 

@@ -1,4 +1,4 @@
-//! Plans in words: one case for each rule, compared as a whole.
+//! One test per planning rule, each comparing the whole printed plan.
 
 mod mesh;
 mod world;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use host_proto::desired::{DesiredRun, Kind, Pull, RestartPolicy};
 use host_proto::report::HealthState;
-use reconcile::{Actual, ContainerState, FileSeen, Seen, TroubleKind, Why};
+use reconcile::{Actual, ContainerState, FileStatus, HoldReason, Observed, StepErrorKind};
 use world::{World, check, container, file, network, replica, state, volume};
 
 #[test]
@@ -32,7 +32,7 @@ fn state_2_a_new_host_gets_networks_volumes_files_and_replicas_in_this_order() {
            + shop/web-1: create container shop-web-1, start",
     );
     world.settle();
-    assert_eq!(world.done.len(), 6);
+    assert_eq!(world.executed.len(), 6);
     check(&world, "nothing to do");
 }
 
@@ -44,7 +44,7 @@ fn state_11_a_state_that_is_satisfied_makes_an_empty_plan() {
 }
 
 #[test]
-fn state_5_without_a_fresh_state_nothing_is_taken_away() {
+fn state_5_nothing_is_stopped_or_removed_without_a_fresh_state() {
     let mut world = World::settled(state(3));
     world.desired.removals.replicas = 3;
     world.desired.replicas.remove(0);
@@ -64,7 +64,7 @@ fn state_5_without_a_fresh_state_nothing_is_taken_away() {
 }
 
 #[test]
-fn r28_without_a_fresh_state_what_is_missing_or_exited_still_comes_back() {
+fn r28_missing_or_exited_replicas_recover_without_a_fresh_state() {
     let mut world = World::settled(state(3));
     world.container("rep_1").state = ContainerState::Exited;
     world.container("rep_2").networks.clear();
@@ -80,7 +80,7 @@ fn r28_without_a_fresh_state_what_is_missing_or_exited_still_comes_back() {
 }
 
 #[test]
-fn state_7_with_adopt_set_things_are_added_and_nothing_is_removed() {
+fn state_7_adoption_creates_but_never_removes() {
     let mut world = World::settled(state(2));
     world.desired.removals.replicas = 9;
     world.desired.adopt = true;
@@ -97,7 +97,7 @@ fn state_7_with_adopt_set_things_are_added_and_nothing_is_removed() {
 }
 
 #[test]
-fn r33_more_removals_than_announced_are_refused_and_the_rest_goes_on() {
+fn r33_removals_over_budget_are_refused_and_other_steps_proceed() {
     let mut world = World::settled(state(3));
     world.desired.replicas = vec![replica(4)];
     world.desired.removals.replicas = 2;
@@ -122,16 +122,16 @@ fn r33_more_removals_than_announced_are_refused_and_the_rest_goes_on() {
 }
 
 #[test]
-fn r33_a_list_that_came_out_empty_removes_nothing() {
+fn r33_accidentally_empty_state_removes_nothing() {
     let mut world = World::settled(state(2));
     world.desired = host_proto::DesiredState::empty("epoch", 2);
     assert!(world.plan().is_idle());
-    // The network is not empty, so nothing is asked of its budget.
+    // The network is still in use, so its budget is not checked.
     assert_eq!((world.plan().refused.replicas, world.plan().refused.networks), (2, 0));
 }
 
 #[test]
-fn a_replica_that_is_absent_in_so_many_words_needs_no_budget() {
+fn explicitly_absent_replica_needs_no_budget() {
     let mut world = World::settled(state(2));
     world.spec(1).desired = DesiredRun::Absent;
     check(
@@ -142,7 +142,7 @@ fn a_replica_that_is_absent_in_so_many_words_needs_no_budget() {
 }
 
 #[test]
-fn r27_a_container_made_from_something_else_is_replaced() {
+fn r27_container_with_another_spec_hash_is_replaced() {
     let mut world = World::settled(state(1));
     world.spec(1).spec_hash = "h2".to_owned();
     check(
@@ -155,7 +155,7 @@ fn r27_a_container_made_from_something_else_is_replaced() {
 }
 
 #[test]
-fn state_8_a_name_that_others_have_taken_is_refused_and_their_object_is_not_touched() {
+fn state_8_name_conflict_with_a_foreign_object_is_refused() {
     let mut desired = state(1);
     desired.volumes.push(volume(1));
     let mut world = World::new(desired);
@@ -173,7 +173,7 @@ fn state_8_a_name_that_others_have_taken_is_refused_and_their_object_is_not_touc
 }
 
 #[test]
-fn r29_what_cannot_be_seen_is_neither_made_nor_removed() {
+fn r29_nothing_is_created_or_removed_while_the_engine_is_unobservable() {
     let mut world = World::settled(state(1));
     world.desired.removals.replicas = 9;
     world.actual = Actual::unknown("no answer");
@@ -183,11 +183,14 @@ fn r29_what_cannot_be_seen_is_neither_made_nor_removed() {
            ! network muster-shop-1: unknown: no answer
            ! shop/web-1: unknown: no answer",
     );
-    world.actual = Actual { networks: Seen::Unknown("no answer".to_owned()), ..Actual::empty() };
+    world.actual = Actual { networks: Observed::Unknown("no answer".to_owned()), ..Actual::empty() };
     let held = world.plan().held.pop().unwrap();
     assert_eq!(
-        held.why,
-        Why::Needs { title: "network muster-shop-1".to_owned(), reason: "unknown: no answer".to_owned() }
+        held.reason,
+        HoldReason::Needs {
+            title: "network muster-shop-1".to_owned(),
+            reason: "unknown: no answer".to_owned()
+        }
     );
 }
 
@@ -223,11 +226,11 @@ fn a_replica_that_waits_for_the_server_is_neither_started_nor_created_from_the_c
 }
 
 #[test]
-fn a_replica_waits_until_what_it_depends_on_is_ready_the_first_time_only() {
+fn dependencies_gate_only_the_first_start() {
     let mut world = World::new(state(2));
     world.spec(2).depends_on = vec!["rep_1".parse().unwrap(), "rep_elsewhere".parse().unwrap()];
     let first = world.plan();
-    world.carry_out(first, &mut |_| None);
+    world.execute(first, &mut |_| None);
     world.container("rep_1").health = HealthState::Starting;
     check(
         &world,
@@ -246,18 +249,18 @@ fn a_replica_waits_until_what_it_depends_on_is_ready_the_first_time_only() {
 }
 
 #[test]
-fn a_check_of_the_hosts_own_that_was_not_answered_yet_is_no_readiness() {
+fn pending_agent_run_check_is_not_ready() {
     let mut world = World::settled(state(1));
     let check = r#"{"check": "tcp", "port": 80}"#;
     world.spec(1).health = serde_json::from_str(check).unwrap();
     let check = world.spec(1).health.check.clone();
-    assert!(!world.container("rep_1").is_ready_by(&check));
+    assert!(!world.container("rep_1").is_ready(&check));
     world.actual.set_health(&[("rep_1".parse().unwrap(), HealthState::Healthy)].into());
-    assert!(world.container("rep_1").is_ready_by(&check));
+    assert!(world.container("rep_1").is_ready(&check));
 }
 
 #[test]
-fn r30_one_that_does_not_stop_is_killed_then_removed_by_force_then_stuck() {
+fn r30_removal_escalates_from_stop_to_kill_to_force_and_then_is_stuck() {
     let mut world = World::settled(state(1));
     world.spec(1).desired = DesiredRun::Absent;
     let mut tried = Vec::new();
@@ -265,12 +268,12 @@ fn r30_one_that_does_not_stop_is_killed_then_removed_by_force_then_stuck() {
         let plan = world.plan();
         let actions: Vec<String> = plan.steps[0].actions.iter().map(ToString::to_string).collect();
         tried.push(actions.join(", "));
-        world.carry_out(plan, &mut |_| Some(TroubleKind::Retry));
+        world.execute(plan, &mut |_| Some(StepErrorKind::Retry));
         assert!(world.plan().is_idle(), "tried again without a pause");
         world.wait(Duration::from_secs(60));
     }
     assert_eq!(tried, ["stop within 10 s, remove", "kill, remove", "remove by force", "remove by force"]);
-    assert!(world.memory.is_stuck(&world.plan().steps[0].item));
+    assert!(world.retries.is_stuck(&world.plan().steps[0].item));
     world.settle();
     assert!(world.containers().is_empty());
 }
@@ -283,14 +286,14 @@ fn r30_an_exited_container_is_removed_without_a_stop_or_a_kill() {
     for expected in ["remove", "remove", "remove by force"] {
         let plan = world.plan();
         assert_eq!(plan.steps[0].actions.iter().map(ToString::to_string).collect::<Vec<_>>(), [expected]);
-        world.carry_out(plan, &mut |_| Some(TroubleKind::Retry));
+        world.execute(plan, &mut |_| Some(StepErrorKind::Retry));
         world.wait(Duration::from_secs(60));
     }
 }
 
-/// As after an engine that was killed while it started one: its own parts are in the way of this container for ever.
+/// An engine that was killed while starting a container can be left unable to ever start it.
 #[test]
-fn r30_one_that_cannot_be_started_again_and_again_is_made_anew_but_not_without_a_fresh_state() {
+fn r30_repeatedly_failing_container_is_recreated_only_with_a_fresh_state() {
     let mut world = World::settled(state(1));
     for container in world.containers() {
         container.state = ContainerState::Exited;
@@ -301,26 +304,26 @@ fn r30_one_that_cannot_be_started_again_and_again_is_made_anew_but_not_without_a
         let plan = world.plan();
         let actions: Vec<String> = plan.steps[0].actions.iter().map(ToString::to_string).collect();
         tried.push(actions.join(", ").replace(&world.containers()[0].id, "it"));
-        world.carry_out(plan, &mut |_| Some(TroubleKind::Retry));
+        world.execute(plan, &mut |_| Some(StepErrorKind::Retry));
         world.wait(Duration::from_secs(60));
     }
-    let anew = "remove by force, create container shop-web-1, start";
-    assert_eq!(tried, ["start", "start", "start", "start", anew]);
+    let recreate = "remove by force, create container shop-web-1, start";
+    assert_eq!(tried, ["start", "start", "start", "start", recreate]);
     world.settle();
     assert_eq!(world.containers().len(), 1);
 }
 
 #[test]
-fn state_10_one_item_that_fails_does_not_hold_the_others() {
+fn state_10_failing_item_does_not_block_others() {
     let mut desired = state(2);
     desired.replicas[1].image.reference = "broken:1".to_owned();
     let mut world = World::new(desired);
     let plan = world.plan();
-    world.carry_out(plan, &mut |action| {
+    world.execute(plan, &mut |action| {
         action
             .to_string()
             .contains("pull")
-            .then_some(TroubleKind::Retry)
+            .then_some(StepErrorKind::Retry)
             .filter(|_| matches!(action, reconcile::Action::PullImage { image } if image == "broken:1"))
     });
     assert_eq!(world.containers().len(), 1);
@@ -357,7 +360,7 @@ fn an_image_that_is_named_by_digest_is_pulled_once_and_never_pulled_when_forbidd
 }
 
 #[test]
-fn r40_a_container_that_ended_as_it_should_is_not_started_again() {
+fn r40_finished_container_is_not_restarted() {
     let mut world = World::settled(state(1));
     world.container("rep_1").state = ContainerState::Exited;
     for policy in [RestartPolicy::No, RestartPolicy::OnFailure] {
@@ -367,7 +370,7 @@ fn r40_a_container_that_ended_as_it_should_is_not_started_again() {
 }
 
 #[test]
-fn what_the_engine_or_a_person_is_at_is_left_alone() {
+fn restarting_removing_and_paused_containers_are_left_alone() {
     let mut world = World::settled(state(1));
     for state in [ContainerState::Restarting, ContainerState::Removing, ContainerState::Paused] {
         world.container("rep_1").state = state;
@@ -382,7 +385,7 @@ fn what_the_engine_or_a_person_is_at_is_left_alone() {
 }
 
 #[test]
-fn a_singleton_starts_only_when_the_one_before_it_is_gone() {
+fn singleton_starts_only_after_its_predecessor_is_removed() {
     let mut world = World::settled(state(1));
     world.spec(1).replica_id = "rep_9".parse().unwrap();
     world.spec(1).name = "shop-web-9".to_owned();
@@ -392,8 +395,8 @@ fn a_singleton_starts_only_when_the_one_before_it_is_gone() {
     world.desired.removals.replicas = 1;
     let plan = world.plan();
     assert_eq!(plan.steps[1].needs, [plan.steps[0].item.clone()]);
-    world.carry_out(plan, &mut |action| {
-        matches!(action, reconcile::Action::Stop { .. }).then_some(TroubleKind::Retry)
+    world.execute(plan, &mut |action| {
+        matches!(action, reconcile::Action::Stop { .. }).then_some(StepErrorKind::Retry)
     });
     assert_eq!(world.containers().len(), 1, "two at a time");
     world.wait(Duration::from_secs(60));
@@ -402,10 +405,11 @@ fn a_singleton_starts_only_when_the_one_before_it_is_gone() {
 }
 
 #[test]
-fn the_next_singleton_is_made_beside_the_one_before_and_started_when_that_is_gone() {
+fn next_singleton_is_created_early_and_started_after_its_predecessor_is_removed() {
     let mut world = World::settled(state(1));
     let mut next = replica(9);
-    (next.kind, next.desired) = (Kind::Singleton, DesiredRun::Stopped);
+    next.kind = Kind::Singleton;
+    next.desired = DesiredRun::Stopped;
     next.service_id = world.spec(1).service_id.clone();
     next.image.reference = "nginx:2".to_owned();
     world.desired.replicas.push(next);
@@ -449,15 +453,15 @@ fn r35_a_network_is_removed_when_the_last_container_has_left_it() {
     );
     world.settle();
     check(&world, "nothing to do");
-    assert_eq!(world.networks().ours.len(), 1);
+    assert_eq!(world.networks().managed.len(), 1);
 }
 
 #[test]
-fn files_are_written_again_when_wrong_and_removed_when_nothing_names_them() {
+fn outdated_files_are_rewritten_and_unreferenced_ones_removed() {
     let mut desired = state(1);
     desired.files = vec![file(1), file(2)];
     let mut world = World::settled(desired);
-    world.files().insert("fil_1".parse().unwrap(), FileSeen::Wrong);
+    world.files().insert("fil_1".parse().unwrap(), FileStatus::Outdated);
     world.container("rep_1").files.insert("fil_2".parse().unwrap());
     world.desired.files.remove(1);
     check(
@@ -471,13 +475,13 @@ fn files_are_written_again_when_wrong_and_removed_when_nothing_names_them() {
 }
 
 #[test]
-fn a_second_container_of_one_replica_goes_and_the_right_one_stays() {
+fn duplicate_container_is_removed_and_the_current_one_kept() {
     let mut world = World::settled(state(1));
-    let mut double = container(&replica(1), "double");
-    double.name = "older".to_owned();
-    double.spec_hash = "h0".to_owned();
-    double.state = ContainerState::Running;
-    world.containers().insert(0, double);
+    let mut duplicate = container(&replica(1), "double");
+    duplicate.name = "older".to_owned();
+    duplicate.spec_hash = "h0".to_owned();
+    duplicate.state = ContainerState::Running;
+    world.containers().insert(0, duplicate);
     check(
         &world,
         "replicas:
@@ -486,11 +490,11 @@ fn a_second_container_of_one_replica_goes_and_the_right_one_stays() {
 }
 
 #[test]
-fn a_step_that_is_under_way_is_not_planned_again() {
+fn step_in_progress_is_not_planned_again() {
     let mut world = World::new(state(1));
     let plan = world.plan();
     for step in &plan.steps[..2] {
-        world.memory.begin(&step.item);
+        world.retries.begin(&step.item);
     }
     check(
         &world,

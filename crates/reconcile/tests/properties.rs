@@ -1,6 +1,5 @@
-//! Properties of every plan, on hosts and states that chance made: nothing to do when all is as wanted; doing a plan leaves
-//! nothing to do; what is not ours is never named; without a fresh state nothing is taken away; every kind of action comes
-//! up. And a host whose calls fail now and then gets there all the same.
+//! Property tests of plans on random hosts and states: plans converge, never touch unmanaged objects, remove nothing
+//! without a fresh state, cover every kind of action, and converge despite intermittent failures.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -16,94 +15,94 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
-use reconcile::{Action, ContainerState, FileSeen, Plan, TroubleKind};
+use reconcile::{Action, ContainerState, FileStatus, Plan, StepErrorKind};
 use world::{World, container, file, network, replica, state, volume};
 
-/// What chance decides about one replica: whether it is wanted, and whether and how it is there.
+/// A random replica: its desired state and its container's state, if any.
 #[derive(Debug, Clone)]
-struct Throw {
-    wanted: Option<DesiredRun>,
-    there: Option<ContainerState>,
+struct ReplicaCase {
+    desired: Option<DesiredRun>,
+    existing: Option<ContainerState>,
     other_hash: bool,
     attached: bool,
     depends: bool,
     singleton: bool,
 }
 
-fn throw() -> impl Strategy<Value = Throw> {
-    let wanted = prop_oneof![
+fn replica_case() -> impl Strategy<Value = ReplicaCase> {
+    let desired_run = prop_oneof![
         Just(None),
         Just(Some(DesiredRun::Running)),
         Just(Some(DesiredRun::Running)),
         Just(Some(DesiredRun::Stopped)),
         Just(Some(DesiredRun::Absent)),
     ];
-    let there = prop_oneof![
+    let existing = prop_oneof![
         Just(None),
         Just(Some(ContainerState::Created)),
         Just(Some(ContainerState::Running)),
         Just(Some(ContainerState::Exited)),
         Just(Some(ContainerState::Dead)),
     ];
-    (wanted, there, any::<bool>(), any::<bool>(), any::<bool>(), proptest::bool::weighted(0.1)).prop_map(
-        |(wanted, there, other_hash, attached, depends, singleton)| Throw {
-            wanted,
-            there,
+    (desired_run, existing, any::<bool>(), any::<bool>(), any::<bool>(), proptest::bool::weighted(0.1))
+        .prop_map(|(desired_run, existing, other_hash, attached, depends, singleton)| ReplicaCase {
+            desired: desired_run,
+            existing,
             other_hash,
             attached,
             depends,
             singleton,
-        },
-    )
+        })
 }
 
-/// Everything about a host that is not a replica's.
+/// The random networks, volume, file and image of a host.
 #[derive(Debug, Clone)]
-struct Rest {
+struct ResourceCase {
     wanted_network: bool,
-    network_there: bool,
+    network_exists: bool,
     other_network: bool,
     volume: Option<VolumeState>,
-    volume_there: bool,
+    volume_exists: bool,
     file: bool,
-    file_there: Option<FileSeen>,
-    image_there: bool,
+    file_status: Option<FileStatus>,
+    image_exists: bool,
 }
 
-fn rest() -> impl Strategy<Value = Rest> {
+fn resource_case() -> impl Strategy<Value = ResourceCase> {
     let volume = prop_oneof![Just(None), Just(Some(VolumeState::Present)), Just(Some(VolumeState::Delete))];
-    let file_there = prop_oneof![Just(None), Just(Some(FileSeen::Right)), Just(Some(FileSeen::Wrong))];
+    let file_status =
+        prop_oneof![Just(None), Just(Some(FileStatus::UpToDate)), Just(Some(FileStatus::Outdated))];
     let flags = (any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>(), any::<bool>());
-    (flags, volume, any::<bool>(), file_there).prop_map(
+    (flags, volume, any::<bool>(), file_status).prop_map(
         |(
-            (network_there, other_network, volume_there, file, image_there),
+            (network_exists, other_network, volume_exists, file, image_exists),
             volume,
             wanted_network,
-            file_there,
-        )| Rest {
+            file_status,
+        )| ResourceCase {
             wanted_network: wanted_network || file,
-            network_there,
+            network_exists,
             other_network,
             volume,
-            volume_there,
+            volume_exists,
             file,
-            file_there,
-            image_there,
+            file_status,
+            image_exists,
         },
     )
 }
 
 fn world() -> impl Strategy<Value = World> {
-    (vec(throw(), 0..6), rest()).prop_map(|(throws, rest)| build(&throws, &rest))
+    (vec(replica_case(), 0..6), resource_case()).prop_map(|(cases, resources)| build(&cases, &resources))
 }
 
-fn build(throws: &[Throw], rest: &Rest) -> World {
+fn build(cases: &[ReplicaCase], resources: &ResourceCase) -> World {
     let mut desired = state(0);
     desired.removals = Removals { replicas: 99, volumes: 99, networks: 99, ..Removals::default() };
-    if !rest.wanted_network {
+    if !resources.wanted_network {
         desired.networks = vec![network(2)];
     }
-    if let Some(state) = rest.volume {
+    if let Some(state) = resources.volume {
         let confirmation = Some("vol_1".to_owned());
         desired.volumes.push(host_proto::desired::Volume {
             state,
@@ -111,52 +110,52 @@ fn build(throws: &[Throw], rest: &Rest) -> World {
             ..volume(1)
         });
     }
-    if rest.file {
+    if resources.file {
         desired.files.push(file(1));
     }
     let mut world = World::new(desired);
-    if rest.network_there || throws.iter().any(|throw| throw.there.is_some() && throw.attached) {
-        world.networks().ours.insert("net_1".to_owned(), "muster-shop-1".to_owned());
+    if resources.network_exists || cases.iter().any(|case| case.existing.is_some() && case.attached) {
+        world.networks().managed.insert("net_1".to_owned(), "muster-shop-1".to_owned());
     }
-    if rest.other_network {
-        world.networks().ours.insert("net_7".to_owned(), "muster-shop-7".to_owned());
+    if resources.other_network {
+        world.networks().managed.insert("net_7".to_owned(), "muster-shop-7".to_owned());
     }
     world.networks().foreign.extend(["foreign".to_owned(), "bridge".to_owned()]);
     world.volumes().foreign.insert("foreign".to_owned());
-    if rest.volume_there {
-        world.volumes().ours.insert("vol_1".to_owned(), "muster-data-1".to_owned());
+    if resources.volume_exists {
+        world.volumes().managed.insert("vol_1".to_owned(), "muster-data-1".to_owned());
     }
-    world.files().extend(rest.file_there.map(|seen| ("fil_1".parse().unwrap(), seen)));
-    world.actual.images.extend(rest.image_there.then(|| "nginx:1".to_owned()));
-    for (place, throw) in throws.iter().enumerate() {
-        add(&mut world, u32::try_from(place).unwrap() + 1, throw);
+    world.files().extend(resources.file_status.map(|observed| ("fil_1".parse().unwrap(), observed)));
+    world.actual.images.extend(resources.image_exists.then(|| "nginx:1".to_owned()));
+    for (index, case) in cases.iter().enumerate() {
+        add(&mut world, u32::try_from(index).unwrap() + 1, case);
     }
     world
 }
 
-fn add(world: &mut World, number: u32, throw: &Throw) {
+fn add(world: &mut World, number: u32, case: &ReplicaCase) {
     let mut spec = replica(number);
     spec.networks[0].network_id = world.desired.networks[0].id.clone();
-    if throw.singleton {
+    if case.singleton {
         spec.kind = Kind::Singleton;
         spec.service_id = format!("svc_{number}").parse().unwrap();
     }
-    if let Some(state) = throw.there {
+    if let Some(state) = case.existing {
         let mut one = container(&spec, &format!("old{number}"));
         one.state = state;
-        if throw.other_hash {
+        if case.other_hash {
             one.spec_hash = "h0".to_owned();
         }
-        if throw.attached {
+        if case.attached {
             one.networks.insert("muster-shop-1".to_owned(), None);
         }
         world.containers().push(one);
     }
-    if let Some(wanted) = throw.wanted {
-        spec.desired = wanted;
-        // Only on one that is wanted to run: it would wait for the others for ever, and rightly.
+    if let Some(desired_run) = case.desired {
+        spec.desired = desired_run;
+        // Depend only on a replica that should run; any other dependency would block forever.
         let before = world.desired.replicas.last().filter(|before| before.desired == DesiredRun::Running);
-        if let (Some(before), true) = (before, throw.depends) {
+        if let (Some(before), true) = (before, case.depends) {
             spec.depends_on.push(before.replica_id.clone());
         }
         world.desired.replicas.push(spec);
@@ -167,8 +166,8 @@ fn actions(plan: &Plan) -> impl Iterator<Item = &Action> {
     plan.steps.iter().flat_map(|step| &step.actions)
 }
 
-/// Names of ours that an action names: everything that it names must be one of them.
-fn named(action: &Action) -> Option<&str> {
+/// Returns the name or id of the existing object that an action operates on.
+fn target(action: &Action) -> Option<&str> {
     match action {
         Action::RemoveNetwork { name } | Action::DeleteVolume { name } => Some(name),
         Action::Stop { container, .. }
@@ -183,9 +182,8 @@ fn named(action: &Action) -> Option<&str> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// STATE-11, STATE-2.
     #[test]
-    fn state_11_doing_a_plan_leaves_nothing_to_do_and_then_the_plan_is_empty(mut world in world()) {
+    fn state_11_executing_a_plan_converges(mut world in world()) {
         world.settle();
         let plan = world.plan();
         prop_assert!(plan.is_satisfied(), "{plan}");
@@ -194,26 +192,24 @@ proptest! {
         prop_assert_eq!(before, world.actual);
     }
 
-    /// STATE-8.
     #[test]
-    fn state_8_what_is_not_ours_is_never_named(world in world()) {
+    fn state_8_actions_never_target_unmanaged_objects(world in world()) {
         let mut ours: BTreeSet<String> = world.desired.replicas.iter().map(|spec| spec.name.clone()).collect();
         for one in world.actual.containers.known().unwrap() {
             ours.extend([one.id.clone(), one.name.clone()]);
         }
-        ours.extend(world.actual.networks.known().unwrap().ours.values().cloned());
-        ours.extend(world.actual.volumes.known().unwrap().ours.values().cloned());
+        ours.extend(world.actual.networks.known().unwrap().managed.values().cloned());
+        ours.extend(world.actual.volumes.known().unwrap().managed.values().cloned());
         for action in actions(&world.plan()) {
-            prop_assert!(named(action).is_none_or(|name| ours.contains(name)), "{action:?}");
+            prop_assert!(target(action).is_none_or(|name| ours.contains(name)), "{action:?}");
         }
     }
 
-    /// STATE-5, STATE-7.
     #[test]
-    fn state_5_nothing_is_taken_away_without_a_fresh_state_and_nothing_removed_with_adopt(mut world in world()) {
+    fn state_5_no_destructive_action_without_a_fresh_state_and_no_removal_with_adopt(mut world in world()) {
         world.fresh = false;
         for action in actions(&world.plan()) {
-            prop_assert!(!action.takes_away(), "{action:?}");
+            prop_assert!(!action.is_destructive(), "{action:?}");
         }
         world.fresh = true;
         world.desired.adopt = true;
@@ -229,9 +225,8 @@ proptest! {
         }
     }
 
-    /// R33.
     #[test]
-    fn r33_no_more_is_removed_than_was_announced(mut world in world(), budget in 0_u32..3) {
+    fn r33_removals_stay_within_the_budget(mut world in world(), budget in 0_u32..3) {
         world.desired.removals = Removals { replicas: budget, ..Removals::default() };
         let listed: BTreeSet<_> = world.desired.replicas.iter().map(|spec| spec.replica_id.clone()).collect();
         let unlisted: BTreeSet<String> = world.actual.containers.known().unwrap().iter()
@@ -246,16 +241,16 @@ proptest! {
         prop_assert!(all_kept, "{plan}");
     }
 
-    /// STATE-10: faults delay, they do not prevent.
+    /// STATE-10: faults delay convergence but do not prevent it.
     #[test]
-    fn state_10_a_host_whose_calls_fail_now_and_then_gets_there(mut world in world(), seed in any::<u64>()) {
+    fn state_10_converges_despite_intermittent_failures(mut world in world(), seed in any::<u64>()) {
         let mut random = fastrand::Rng::with_seed(seed);
         for _ in 0..30 {
             let plan = world.plan();
-            world.carry_out(plan, &mut |_| match random.u8(0..10) {
-                0 | 1 => Some(TroubleKind::Retry),
-                2 => Some(TroubleKind::Refused),
-                3 => Some(TroubleKind::Unavailable),
+            world.execute(plan, &mut |_| match random.u8(0..10) {
+                0 | 1 => Some(StepErrorKind::Retry),
+                2 => Some(StepErrorKind::Refused),
+                3 => Some(StepErrorKind::Unavailable),
                 _ => None,
             });
             world.wait(Duration::from_secs(20));
@@ -266,24 +261,24 @@ proptest! {
     }
 }
 
-/// Every kind of action is planned for some host: a kind that never comes up would be proved by nothing above.
+/// The properties above prove nothing about an action kind that is never generated.
 #[test]
-fn every_kind_of_action_comes_up() {
+fn generator_covers_every_action_kind() {
     let mut runner = TestRunner::deterministic();
     let mut kinds: BTreeSet<String> = BTreeSet::new();
-    let mut seen: Vec<Discriminant<Action>> = Vec::new();
+    let mut observed: Vec<Discriminant<Action>> = Vec::new();
     for _ in 0..300 {
         let mut world = world().new_tree(&mut runner).unwrap().current();
         for failures in 0..2 {
             let plan = world.plan();
             for action in actions(&plan) {
-                if !seen.contains(&discriminant(action)) {
-                    seen.push(discriminant(action));
+                if !observed.contains(&discriminant(action)) {
+                    observed.push(discriminant(action));
                     kinds.insert(format!("{action:?}").split([' ', '{']).next().unwrap().to_owned());
                 }
             }
             if failures == 0 {
-                world.carry_out(plan, &mut |action| action.takes_away().then_some(TroubleKind::Retry));
+                world.execute(plan, &mut |action| action.is_destructive().then_some(StepErrorKind::Retry));
                 world.wait(Duration::from_secs(60));
             }
         }
@@ -291,9 +286,8 @@ fn every_kind_of_action_comes_up() {
     assert_eq!(kinds.len(), 13, "{kinds:?}");
 }
 
-/// What an empty state asks of an empty host.
 #[test]
-fn nothing_is_asked_of_nothing() {
+fn empty_state_on_empty_host_needs_no_steps() {
     let world = World::new(DesiredState::empty("epoch", 1));
     assert_eq!(world.plan().to_string(), "nothing to do\n");
 }

@@ -1,4 +1,4 @@
-//! What is reported of replicas, and in which order the steps of a plan begin.
+//! Replica reports and step scheduling.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod world;
@@ -7,68 +7,68 @@ use std::time::Duration;
 
 use host_proto::desired::{DesiredRun, RestartPolicy};
 use host_proto::report::{HealthState, ItemState, ReplicaReport, ReplicaState};
-use reconcile::report::{CrashWatch, Sight, reports};
-use reconcile::{Action, Actual, ContainerState, Details, Item, Phase, Run, TroubleKind};
+use reconcile::report::{CrashLoopDetector, ReportContext, reports};
+use reconcile::{Action, Actual, ContainerState, Details, Item, Phase, Run, StepErrorKind};
 use world::{World, state};
 
-fn told(world: &World, crashes: &CrashWatch) -> Vec<ReplicaReport> {
+fn replica_reports(world: &World, crashes: &CrashLoopDetector) -> Vec<ReplicaReport> {
     let plan = world.plan();
-    let sight = Sight {
+    let context = ReportContext {
         desired: Some(&world.desired),
         actual: &world.actual,
         plan: &plan,
-        memory: &world.memory,
+        retries: &world.retries,
         crashes,
         now: world.now,
     };
-    reports(&sight).unwrap()
+    reports(&context).unwrap()
 }
 
 fn states(world: &World) -> Vec<ReplicaState> {
-    told(world, &CrashWatch::default()).into_iter().map(|report| report.state).collect()
+    replica_reports(world, &CrashLoopDetector::default()).into_iter().map(|report| report.state).collect()
 }
 
 #[test]
-fn connect_3_every_replica_is_told_also_those_without_a_container_and_those_that_nobody_wants() {
+fn connect_3_reports_include_missing_and_unlisted_replicas() {
     let mut world = World::settled(state(2));
     world.desired.replicas[0] = world::replica(3);
     world.container("rep_2").health = HealthState::Healthy;
-    let told = told(&world, &CrashWatch::default());
-    let shown: Vec<_> = told.iter().map(|one| (one.replica_id.as_str(), one.state)).collect();
+    let reported = replica_reports(&world, &CrashLoopDetector::default());
+    let summary: Vec<_> = reported.iter().map(|report| (report.replica_id.as_str(), report.state)).collect();
     assert_eq!(
-        shown,
+        summary,
         [
             ("rep_1", ReplicaState::Running),
             ("rep_2", ReplicaState::Running),
             ("rep_3", ReplicaState::Creating),
         ]
     );
-    assert_eq!(told[1].ip.unwrap().to_string(), "10.208.4.3");
-    assert_eq!((told[1].health, told[2].container_id.is_some()), (HealthState::Healthy, false));
-    assert!(told[0].held_reason.as_ref().unwrap().contains("fewer removals"));
+    assert_eq!(reported[1].ip.unwrap().to_string(), "10.208.4.3");
+    assert_eq!((reported[1].health, reported[2].container_id.is_some()), (HealthState::Healthy, false));
+    assert!(reported[0].held_reason.as_ref().unwrap().contains("fewer removals"));
 }
 
 #[test]
-fn r29_nothing_is_told_while_the_engine_does_not_answer() {
+fn r29_no_reports_while_the_engine_is_unavailable() {
     let mut world = World::settled(state(1));
     world.actual = Actual::unknown("no answer");
     let plan = world.plan();
-    let crashes = CrashWatch::default();
-    let sight = Sight {
+    let crashes = CrashLoopDetector::default();
+    let context = ReportContext {
         desired: None,
         actual: &world.actual,
         plan: &plan,
-        memory: &world.memory,
+        retries: &world.retries,
         crashes: &crashes,
         now: world.now,
     };
-    assert_eq!(reports(&sight), None);
+    assert_eq!(reports(&context), None);
 }
 
 #[test]
-fn a_state_says_what_a_person_would() {
+fn maps_container_state_and_health_to_replica_state() {
     let mut world = World::settled(state(1));
-    for (seen, health, expected) in [
+    for (observed, health, expected) in [
         (ContainerState::Running, HealthState::Starting, ReplicaState::Starting),
         (ContainerState::Running, HealthState::Unhealthy, ReplicaState::Unhealthy),
         (ContainerState::Running, HealthState::None, ReplicaState::Running),
@@ -77,97 +77,97 @@ fn a_state_says_what_a_person_would() {
         (ContainerState::Removing, HealthState::None, ReplicaState::Removing),
         (ContainerState::Dead, HealthState::None, ReplicaState::Failed),
     ] {
-        world.container("rep_1").state = seen;
+        world.container("rep_1").state = observed;
         world.container("rep_1").health = health;
-        assert_eq!(states(&world), [expected], "{seen:?}");
+        assert_eq!(states(&world), [expected], "{observed:?}");
     }
 }
 
 #[test]
-fn a_failure_is_told_in_the_words_of_the_engine_also_when_it_was_the_image() {
+fn reports_engine_errors_including_failed_pulls() {
     let mut world = World::new(state(1));
     let plan = world.plan();
-    world.carry_out(plan, &mut |action| {
-        matches!(action, Action::PullImage { .. }).then_some(TroubleKind::Retry)
+    world.execute(plan, &mut |action| {
+        matches!(action, Action::PullImage { .. }).then_some(StepErrorKind::Retry)
     });
-    let one = told(&world, &CrashWatch::default()).remove(0);
+    let report = replica_reports(&world, &CrashLoopDetector::default()).remove(0);
     assert_eq!(
-        (one.state, one.last_error.as_deref()),
+        (report.state, report.last_error.as_deref()),
         (ReplicaState::Failed, Some("image nginx:1: cannot pull"))
     );
     world.wait(Duration::from_secs(60));
     let plan = world.plan();
-    world.carry_out(plan, &mut |action| matches!(action, Action::Start { .. }).then_some(TroubleKind::Retry));
-    let one = told(&world, &CrashWatch::default()).remove(0);
-    assert_eq!((one.state, one.last_error.as_deref()), (ReplicaState::Failed, Some("cannot start")));
-    let items = world.plan().items(&world.memory, world.now);
+    world.execute(plan, &mut |action| matches!(action, Action::Start { .. }).then_some(StepErrorKind::Retry));
+    let report = replica_reports(&world, &CrashLoopDetector::default()).remove(0);
+    assert_eq!((report.state, report.last_error.as_deref()), (ReplicaState::Failed, Some("cannot start")));
+    let items = world.plan().items(&world.retries, world.now);
     assert_eq!((items.len(), items[0].state, items[0].attempts), (1, ItemState::Failed, 1));
     assert!(items[0].retry_in_ms.unwrap() > 0);
 }
 
 #[test]
-fn a_network_that_cannot_be_made_is_what_its_replicas_failed_for() {
+fn network_creation_error_is_reported_on_its_replicas() {
     let mut world = World::new(state(1));
     let plan = world.plan();
-    world.carry_out(plan, &mut |action| {
-        matches!(action, Action::CreateNetwork { .. }).then_some(TroubleKind::Retry)
+    world.execute(plan, &mut |action| {
+        matches!(action, Action::CreateNetwork { .. }).then_some(StepErrorKind::Retry)
     });
     let name = world.desired.networks[0].name.clone();
-    // While it waits for the next try, and while that is under way.
+    // Both during the backoff and during the retry.
     for waited in [0, 60] {
         world.wait(Duration::from_secs(waited));
-        let one = told(&world, &CrashWatch::default()).remove(0);
-        assert_eq!(one.state, ReplicaState::Failed, "after {waited} s");
-        let said = one.last_error.unwrap();
-        assert!(said.starts_with(&format!("network {name}: cannot")), "{said}");
+        let report = replica_reports(&world, &CrashLoopDetector::default()).remove(0);
+        assert_eq!(report.state, ReplicaState::Failed, "after {waited} s");
+        let error = report.last_error.unwrap();
+        assert!(error.starts_with(&format!("network {name}: cannot")), "{error}");
     }
 }
 
 #[test]
-fn one_that_waits_for_another_is_held_and_one_that_is_under_way_is_creating() {
+fn waiting_replica_is_held_and_in_progress_one_is_creating() {
     let mut world = World::new(state(2));
     world.desired.replicas[1].depends_on = vec!["rep_1".parse().unwrap()];
     assert_eq!(states(&world), [ReplicaState::Creating, ReplicaState::Held]);
-    world.memory.begin(&Item::Image("nginx:1".to_owned()));
-    let told = told(&world, &CrashWatch::default());
-    assert_eq!(told[0].state, ReplicaState::Creating);
-    assert_eq!(told[1].held_reason.as_deref(), Some("waiting for shop/web-1 to be ready"));
+    world.retries.begin(&Item::Image("nginx:1".to_owned()));
+    let reported = replica_reports(&world, &CrashLoopDetector::default());
+    assert_eq!(reported[0].state, ReplicaState::Creating);
+    assert_eq!(reported[1].held_reason.as_deref(), Some("waiting for shop/web-1 to be ready"));
 }
 
 #[test]
-fn r30_one_that_nothing_stops_is_stuck() {
+fn r30_unstoppable_container_is_stuck() {
     let mut world = World::settled(state(1));
     world.desired.replicas[0].desired = DesiredRun::Absent;
     for _ in 0..3 {
         let plan = world.plan();
-        world.carry_out(plan, &mut |_| Some(TroubleKind::Retry));
+        world.execute(plan, &mut |_| Some(StepErrorKind::Retry));
         world.wait(Duration::from_secs(60));
     }
     assert_eq!(states(&world), [ReplicaState::Stuck]);
-    world.memory.begin(&Item::Replica("rep_1".parse().unwrap()));
+    world.retries.begin(&Item::Replica("rep_1".parse().unwrap()));
 }
 
 #[test]
-fn three_restarts_within_a_minute_are_a_loop_until_it_runs_steadily() {
+fn three_restarts_within_a_minute_are_a_crash_loop_until_stable() {
     let mut world = World::settled(state(1));
-    let mut crashes = CrashWatch::default();
-    let mut seen = Vec::new();
+    let mut crashes = CrashLoopDetector::default();
+    let mut observed = Vec::new();
     for restarts in [7, 8, 9, 10, 10, 10, 11] {
         world.container("rep_1").details = Some(Details { restarts, ..Details::default() });
         crashes.observe(world.now, &world.actual);
-        seen.push(told(&world, &crashes)[0].state);
+        observed.push(replica_reports(&world, &crashes)[0].state);
         world.wait(Duration::from_secs(5));
     }
     let (running, looping) = (ReplicaState::Running, ReplicaState::Restarting);
-    assert_eq!(seen, [running, running, running, looping, looping, running, looping]);
+    assert_eq!(observed, [running, running, running, looping, looping, running, looping]);
     world.wait(Duration::from_secs(120));
     world.container("rep_1").details = Some(Details { restarts: 12, ..Details::default() });
     crashes.observe(world.now, &world.actual);
-    assert_eq!(told(&world, &crashes)[0].state, running, "one in two minutes");
+    assert_eq!(replica_reports(&world, &crashes)[0].state, running, "one in two minutes");
 }
 
 #[test]
-fn state_10_a_step_begins_when_what_it_needs_is_done_and_is_skipped_when_that_failed() {
+fn state_10_step_runs_after_its_dependencies_and_is_skipped_if_they_fail() {
     let mut world = World::new(state(2));
     world.desired.replicas[1].image.reference = "other:1".to_owned();
     let mut run = Run::new(world.plan());
@@ -178,14 +178,17 @@ fn state_10_a_step_begins_when_what_it_needs_is_done_and_is_skipped_when_that_fa
     run.end(&other.item, false);
     run.end(&Item::Image("nginx:1".to_owned()), true);
     let network = run.next(Phase::Networks, |_| true).unwrap();
-    assert!(!run.is_over(Phase::Networks));
+    assert!(!run.is_finished(Phase::Networks));
     run.end(&network.item, true);
-    assert!(run.is_over(Phase::Networks));
+    assert!(run.is_finished(Phase::Networks));
     let replica = run.next(Phase::Replicas, |_| true).unwrap();
     assert_eq!(replica.title, "shop/web-1");
     assert_eq!(run.next(Phase::Replicas, |_| true), None);
     run.end(&replica.item, true);
-    assert!(Phase::ALL.into_iter().all(|phase| run.is_over(phase)), "the one whose image failed is skipped");
+    assert!(
+        Phase::ALL.into_iter().all(|phase| run.is_finished(phase)),
+        "the one whose image failed is skipped"
+    );
 }
 
 #[test]
@@ -200,9 +203,11 @@ fn exit_code_0_is_reported_and_final_only_for_a_container_that_completed() {
         (143, None, Some(143), true),
     ] {
         let container = world.container("rep_1");
-        (container.state, container.exit_code) = (ContainerState::Exited, Some(code));
+        container.state = ContainerState::Exited;
+        container.exit_code = Some(code);
         container.details = completed.map(|completed| Details { completed, ..Details::default() });
-        let found = (told(&world, &CrashWatch::default())[0].exit_code, !world.plan().is_idle());
+        let found =
+            (replica_reports(&world, &CrashLoopDetector::default())[0].exit_code, !world.plan().is_idle());
         assert_eq!(found, (reported, is_started), "{code} {completed:?}");
     }
 }
@@ -210,8 +215,8 @@ fn exit_code_0_is_reported_and_final_only_for_a_container_that_completed() {
 #[test]
 fn a_stopped_container_reports_the_address_that_it_will_take() {
     let mut world = World::settled(state(1));
-    assert!(told(&world, &CrashWatch::default())[0].other_ips.is_empty());
+    assert!(replica_reports(&world, &CrashLoopDetector::default())[0].other_ips.is_empty());
     world.container("rep_1").networks.values_mut().for_each(|ip| *ip = None);
     let assigned = std::net::IpAddr::V4(world.spec(1).networks[0].ip);
-    assert_eq!(told(&world, &CrashWatch::default())[0].other_ips, [assigned]);
+    assert_eq!(replica_reports(&world, &CrashLoopDetector::default())[0].other_ips, [assigned]);
 }

@@ -1,19 +1,20 @@
-//! When volumes are created, kept, deleted and reported as left.
+//! When volumes are created, kept, deleted and reported as orphaned.
 
 mod world;
 
 use host_proto::desired::{DesiredRun, VolumeState};
-use reconcile::Seen;
+use reconcile::Observed;
 use world::{World, check, state, volume};
 
 #[test]
-fn r43_a_volume_goes_only_with_its_confirmation_and_when_nothing_uses_it() {
+fn r43_volume_is_deleted_only_when_confirmed_and_unused() {
     let mut desired = state(1);
     desired.volumes.push(volume(1));
     let mut world = World::settled(desired);
     world.container("rep_1").volumes.insert("muster-data-1".to_owned());
     world.desired.volumes[0].state = VolumeState::Delete;
-    let listed = std::mem::replace(&mut world.actual.volumes, Seen::Unknown("the engine is busy".to_owned()));
+    let listed =
+        std::mem::replace(&mut world.actual.volumes, Observed::Unknown("the engine is busy".to_owned()));
     check(
         &world,
         "deferred:
@@ -45,7 +46,7 @@ fn r43_a_volume_goes_only_with_its_confirmation_and_when_nothing_uses_it() {
            - volume muster-data-1: delete muster-data-1 and its data",
     );
     world.settle();
-    assert!(world.volumes().ours.is_empty());
+    assert!(world.volumes().managed.is_empty());
 }
 
 #[test]
@@ -58,9 +59,9 @@ fn a_volume_that_the_state_does_not_list_any_more_is_kept() {
     check(&world, "nothing to do");
 }
 
-/// As after a restore of the control plane: what was deployed after the back-up and is deployed again has other identifiers.
+/// After a control plane restore, redeploying something newer than the backup gives it new ids.
 #[test]
-fn state_7_a_volume_is_not_made_anew_beside_one_of_its_name_that_the_control_plane_does_not_know() {
+fn state_7_volume_is_not_created_beside_an_orphan_of_the_same_name() {
     let mut desired = state(0);
     desired.volumes.push(volume(1));
     let mut world = World::settled(desired);
@@ -71,7 +72,7 @@ fn state_7_a_volume_is_not_made_anew_beside_one_of_its_name_that_the_control_pla
            ! volume muster-data-2: this host has muster-data-1, an earlier volume of this name that is unknown to the control \
          plane and may hold the data. Copy what you need, remove it with docker volume rm, and deploy again",
     );
-    // Two that the control plane knows are its own business, as when one of them is on its way out.
+    // If the control plane lists both, as while one is being deleted, there is no conflict.
     world.desired.volumes.push(volume(1));
     check(
         &world,
@@ -79,9 +80,9 @@ fn state_7_a_volume_is_not_made_anew_beside_one_of_its_name_that_the_control_pla
            + volume muster-data-2: create muster-data-2",
     );
     world.settle();
-    world.volumes().ours.remove("vol_2");
+    world.volumes().managed.remove("vol_2");
     world.desired.volumes.pop();
-    world.volumes().ours.remove("vol_1");
+    world.volumes().managed.remove("vol_1");
     check(
         &world,
         "volumes:
@@ -90,11 +91,11 @@ fn state_7_a_volume_is_not_made_anew_beside_one_of_its_name_that_the_control_pla
 }
 
 #[test]
-fn only_volumes_that_the_state_does_not_list_are_reported_as_left() {
+fn only_unlisted_volumes_are_reported_as_orphaned() {
     let mut desired = state(0);
     desired.volumes = vec![volume(1), volume(2)];
     let mut world = World::settled(desired);
     world.desired.volumes.pop();
-    let left = reconcile::volumes::left(&world.desired, &world.actual, 10).unwrap();
-    assert_eq!(left.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["muster-data-2"]);
+    let orphans = reconcile::volumes::orphaned(&world.desired, &world.actual, 10).unwrap();
+    assert_eq!(orphans.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["muster-data-2"]);
 }

@@ -1,13 +1,13 @@
-//! Works out which access rules apply to each route. Hosts get the result, and know nothing of inheritance.
+//! Resolves the access rules that apply to each route. Hosts receive the result and do not handle inheritance.
 
 use std::collections::BTreeSet;
 
 use host_proto::desired::{AccessRules, HttpRoute};
 use model::hosting::ingress::{Claim, Rules, name_covers};
 
-/// Gives every route the rules of its name. A name with rules that only a wildcard serves gets copies of the wildcard's
-/// routes, so that a host which knows no rules does not serve it through the wildcard.
-pub fn guard(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute> {
+/// Attaches to each route the rules for its name. A name that has rules but is served only by a wildcard gets copies of
+/// the wildcard's routes, so that a host without support for rules does not serve it through the wildcard.
+pub fn apply_rules(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute> {
     let names: BTreeSet<&str> = rules.iter().map(|it| it.name.as_str()).collect();
     for name in names {
         if !routes.iter().any(|it| it.domain.name == name) {
@@ -28,14 +28,14 @@ pub fn effective(rules: &[Rules], name: &str) -> Vec<AccessRules> {
     sets.sort_by_key(|it| (&it.access.path, it.name == name));
     let mut paths: Vec<_> = sets.iter().map(|it| &it.access.path).collect();
     paths.dedup();
-    let at = |path: &String| {
-        let above = sets.iter().filter(|it| is_under(path, &it.access.path));
-        above.fold(AccessRules::default(), |parent, it| match it.inherit {
+    let rules_at = |path: &String| {
+        let ancestors = sets.iter().filter(|it| is_under(path, &it.access.path));
+        ancestors.fold(AccessRules::default(), |parent, it| match it.inherit {
             true => inherit(parent, it.access.clone()),
             false => it.access.clone(),
         })
     };
-    paths.into_iter().map(at).collect()
+    paths.into_iter().map(rules_at).collect()
 }
 
 fn inherit(mut parent: AccessRules, own: AccessRules) -> AccessRules {
@@ -54,7 +54,7 @@ fn is_under(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
 }
 
-/// Why the forward authentication of `access` refuses every request.
+/// Explains why the forward authentication of `access` would reject every request, if it would.
 pub fn forward_auth_problem(access: &AccessRules, claims: &[Claim<'_>], rules: &[Rules]) -> Option<String> {
     let auth = access.forward_auth.as_ref()?;
     let (name, target) = (&auth.name, &auth.target);

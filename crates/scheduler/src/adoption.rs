@@ -1,5 +1,5 @@
-//! The course of an adoption. The replicas' containers are created first, so that a missing image stops nothing. Then the
-//! original containers stop, and the replicas start. The originals stay stopped if the deployment succeeds, and are
+//! Adoption lifecycle. The replicas' containers are created first, so that a missing image stops nothing. Then the
+//! original containers stop and the replicas start. The originals stay stopped if the deployment succeeds, and are
 //! restored once the project has nothing left to run.
 
 mod plan;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use host_proto::desired::Takeover;
 use host_proto::report::{ItemState, ReplicaState};
 use model::UnixMillis;
-use model::hosting::{Phase, ProjectWorld, Release};
+use model::hosting::{Phase, ProjectSnapshot, Release};
 use model::service::MountSource;
 
 pub use plan::{Adopted, Request, plan};
@@ -18,10 +18,10 @@ use crate::place::Refusal;
 use crate::step::Change;
 use crate::world::{HostView, Presence};
 
-/// How long pulling the images and stopping the original containers may take.
+/// Timeout for pulling the images and stopping the original containers.
 const STOP_DEADLINE: Duration = Duration::from_mins(30);
 
-/// How far the host is with the original containers.
+/// The host's progress in stopping or restoring the original containers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Progress {
     Done,
@@ -30,23 +30,23 @@ pub(crate) enum Progress {
 }
 
 /// The original containers of an adoption that is in progress.
-pub(crate) fn pending(world: &ProjectWorld) -> Option<&Takeover> {
+pub(crate) fn pending(world: &ProjectSnapshot) -> Option<&Takeover> {
     world.adoption.as_ref()?.pending.as_ref()
 }
 
-/// What the host is to do with the original containers now; `None` leaves them as they are.
-pub(crate) fn takeover(world: &ProjectWorld) -> Option<Takeover> {
+/// Returns what the host should do with the original containers; `None` leaves them unchanged.
+pub(crate) fn takeover(world: &ProjectSnapshot) -> Option<Takeover> {
     let pending = pending(world)?;
-    let stop = world.services.iter().any(|it| world.wanted(it).release.is_some());
-    let staying = || world.replicas.iter().filter(|it| it.stays());
-    let created =
-        staying().next().is_some() && staying().all(|it| it.is_made() && it.state() != ReplicaState::Failed);
-    let begun = !world.jobs.is_empty() || staying().any(|it| it.phase != Phase::Preparing);
-    let due = if stop { created || begun } else { world.containers().next().is_none() };
+    let stop = world.services.iter().any(|it| world.desired(it).release.is_some());
+    let staying = || world.replicas.iter().filter(|it| it.is_active());
+    let created = staying().next().is_some()
+        && staying().all(|it| it.has_container() && it.state() != ReplicaState::Failed);
+    let started = !world.jobs.is_empty() || staying().any(|it| it.phase != Phase::Preparing);
+    let due = if stop { created || started } else { world.containers().next().is_none() };
     due.then(|| Takeover { stop, ..pending.clone() })
 }
 
-fn view<'a>(world: &ProjectWorld, hosts: &'a [HostView]) -> Option<&'a HostView> {
+fn view<'a>(world: &ProjectSnapshot, hosts: &'a [HostView]) -> Option<&'a HostView> {
     hosts.iter().find(|view| world.adoption.as_ref().is_some_and(|it| it.host_id == view.host.id))
 }
 
@@ -64,42 +64,45 @@ fn progress(takeover: &Takeover, stop: bool, view: &HostView) -> Progress {
         view.items.iter().filter(|it| matches!(it.state, ItemState::Failed | ItemState::Refused));
     let failed = failed.find(|item| takeover.containers.iter().any(|it| it.id == item.id));
     let failed = failed.map(|it| format!("{}: {}", it.name, it.error.as_deref().unwrap_or("failed")));
-    let blind = view
+    let unreachable = view
         .presence
-        .blindness(&view.host.name, view.engine_down)
+        .unknown_reason(&view.host.name, view.engine_down)
         .filter(|_| view.presence != Presence::Awaited);
-    blind.or(failed).map_or(Progress::Waiting, Progress::Failed)
+    unreachable.or(failed).map_or(Progress::Waiting, Progress::Failed)
 }
 
 /// Whether the original containers have stopped, so that replicas can start.
-pub(crate) fn stopped(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) -> Progress {
+pub(crate) fn stopped(world: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Progress {
     let Some((takeover, view)) = pending(world).zip(view(world, hosts)) else { return Progress::Done };
-    let late = world.deployment.as_ref().is_some_and(|it| now >= it.created_at.after(STOP_DEADLINE));
+    let timed_out = world.deployment.as_ref().is_some_and(|it| now >= it.created_at.after(STOP_DEADLINE));
     match progress(takeover, true, view) {
-        Progress::Waiting if late => {
+        Progress::Waiting if timed_out => {
             Progress::Failed("the Compose containers did not stop in time".to_owned())
         }
-        Progress::Failed(why) => Progress::Failed(format!("cannot stop the Compose containers: {why}")),
+        Progress::Failed(reason) => Progress::Failed(format!("cannot stop the Compose containers: {reason}")),
         other => other,
     }
 }
 
-/// What a rollback adds to its reason about the original containers; `None` while it waits for them.
-pub(crate) fn restored(world: &ProjectWorld, hosts: &[HostView]) -> Option<String> {
+/// Returns the suffix for a rollback reason that describes the original containers; `None` while they are still being
+/// restored.
+pub(crate) fn restored(world: &ProjectSnapshot, hosts: &[HostView]) -> Option<String> {
     let Some((takeover, view)) = pending(world).zip(view(world, hosts)) else { return Some(String::new()) };
     let runs =
         |id: &str| view.inventory.iter().flat_map(|it| &it.containers).any(|it| it.id == id && it.running);
     match (progress(takeover, false, view), takeover.containers.iter().find(|it| it.running && !runs(&it.id)))
     {
         (Progress::Waiting, _) => None,
-        (Progress::Failed(why), _) => Some(format!("; the Compose containers are not restored yet: {why}")),
+        (Progress::Failed(reason), _) => {
+            Some(format!("; the Compose containers are not restored yet: {reason}"))
+        }
         (Progress::Done, Some(down)) => Some(format!("; the Compose container {} is not running", down.name)),
         (Progress::Done, None) => Some("; the Compose containers are as they were before".to_owned()),
     }
 }
 
-/// Ends an adoption whose deployment is over. One that failed is forgotten once the containers are restored.
-pub(crate) fn end(world: &ProjectWorld, hosts: &[HostView]) -> Option<Change> {
+/// Ends an adoption whose deployment has finished. A failed adoption is dropped once the containers are restored.
+pub(crate) fn end(world: &ProjectSnapshot, hosts: &[HostView]) -> Option<Change> {
     let takeover = takeover(world).filter(|_| world.deployment.is_none())?;
     let succeeded = world.services.iter().any(|it| it.current.is_some());
     let restored = !takeover.stop
@@ -109,19 +112,20 @@ pub(crate) fn end(world: &ProjectWorld, hosts: &[HostView]) -> Option<Change> {
 
 /// Everything starts on the adopted host, and a service that uses its directories in place stays there.
 pub(crate) fn refusal(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     release: &Release,
     host: &HostView,
     hosts: &[HostView],
 ) -> Option<Refusal> {
     let adoption = world.adoption.as_ref().filter(|it| it.host_id != host.host.id)?;
-    let home = view(world, hosts).map_or_else(|| adoption.host_id.to_string(), |it| it.host.name.clone());
+    let adopted_host =
+        view(world, hosts).map_or_else(|| adoption.host_id.to_string(), |it| it.host.name.clone());
     if adoption.pending.is_some() {
-        return Some(Refusal::NotNamed { wanted: home });
+        return Some(Refusal::NotNamed { wanted: adopted_host });
     }
     release.spec.container.mounts.iter().find_map(|mount| match &mount.source {
         MountSource::HostPath { path, .. } if adoption.contains(path) => {
-            Some(Refusal::VolumeElsewhere { volume: path.clone(), host: home.clone() })
+            Some(Refusal::VolumeElsewhere { volume: path.clone(), host: adopted_host.clone() })
         }
         _ => None,
     })

@@ -1,6 +1,6 @@
-//! Which blocks of addresses a host has left, and what is in the way of one: networks of the engine that are not ours,
-//! interfaces, routes. An engine makes no two networks that overlap, so a block that another network has is not to be had;
-//! one that is only routed somewhere is avoided while there is any other.
+//! Tracks the free subnets (CIDR blocks) of a host and what conflicts with them: foreign engine networks, interfaces
+//! and routes. An engine rejects overlapping networks, so another network's subnet is unusable; a subnet that is only
+//! routed is avoided while any other is free.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,96 +9,94 @@ use std::sync::Arc;
 
 use host_proto::desired::Section;
 use host_proto::id::{HostId, ServiceId};
-use host_proto::message::{TakenBlock, Taker};
+pub(crate) use host_proto::message::{SubnetUser, UsedSubnet};
 use host_proto::report::{ItemResult, ItemState};
-use model::hosting::{NetworkPlace, Phase, ProjectWorld, Replica, Subnet};
+use model::hosting::{NetworkPlacement, Phase, ProjectSnapshot, Replica, Subnet};
 
 use crate::address::free_subnet;
 use crate::world::{HostView, Presence};
 
-/// After so many blocks in a row that the engine of a host refused, it is no matter of the block.
-const REFUSALS: usize = 8;
+/// After the engine has refused this many subnets in a row, the subnet is assumed not to be the cause.
+const MAX_REFUSALS: usize = 8;
 
-/// What is known about the blocks of a host.
+/// Subnet usage on one host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Blocks {
-    /// Where blocks come from.
+pub struct HostSubnets {
+    /// The range to allocate from.
     pub range: Subnet,
-    /// Those of networks of ours on it.
-    pub ours: Vec<Subnet>,
-    /// Those around its own addresses.
-    pub near: Vec<Subnet>,
-    /// Those that it says are taken.
-    pub taken: Arc<[Taken]>,
-    /// Those that its engine refused since it connected.
+    /// Subnets of Muster's networks on the host.
+    pub managed: Vec<Subnet>,
+    /// Subnets around the host's own addresses.
+    pub local: Vec<Subnet>,
+    /// Subnets that the host reports as in use.
+    pub taken: Arc<[OccupiedSubnet]>,
+    /// Subnets that the engine has refused since the host connected.
     pub refused: Vec<Subnet>,
     /// Networks of other projects on it, by the name under which they can be joined.
     pub shared: BTreeMap<String, Subnet>,
-    /// How many addresses a plan has set aside for the services before this one, by network name.
+    /// Number of addresses that a plan has reserved for earlier services, by network name.
     pub planned: BTreeMap<String, usize>,
-    /// Those of all hosts.
+    /// Subnets in use across all hosts.
     pub fleet: Arc<FleetSubnets>,
 }
 
 /// The subnets in use on any host.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FleetSubnets {
-    /// Those of networks, and their aliases.
+    /// Subnets of networks, and their aliases.
     pub allocated: Vec<Subnet>,
-    /// Those that mesh hosts use for something else. They are avoided while there is any other.
+    /// Subnets that mesh hosts use for other purposes. They are avoided while any other is free.
     pub foreign: Vec<Subnet>,
-    /// Those that are routed through the mesh, which a fixed subnet must not hide.
+    /// Subnets routed through the mesh, which a fixed subnet must not shadow.
     pub routed: Vec<Subnet>,
-    /// Where hosts' mesh addresses come from.
+    /// The range of hosts' mesh addresses.
     pub mesh_range: Option<Subnet>,
 }
 
-/// A block that is taken, and by what.
+/// A subnet that is in use, and what uses it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Taken {
-    /// Which.
+pub struct OccupiedSubnet {
     pub subnet: Subnet,
-    /// What uses it.
-    pub by: Taker,
+    pub by: SubnetUser,
     /// The name of the network or interface.
     pub name: String,
 }
 
-impl Taken {
-    /// What a host says; what is not understood is left out.
-    pub fn of(told: &[TakenBlock]) -> Arc<[Self]> {
-        let one = |it: &TakenBlock| {
+impl OccupiedSubnet {
+    /// Parses a host's report, skipping invalid entries.
+    pub fn from_report(reported: &[UsedSubnet]) -> Arc<[Self]> {
+        let parse = |it: &UsedSubnet| {
             let subnet = it.block.parse().ok()?;
             Some(Self { subnet, by: it.by, name: it.name.clone() })
         };
-        told.iter().take(host_proto::limits::TAKEN_BLOCKS).filter_map(one).collect()
+        reported.iter().take(host_proto::limits::MAX_USED_SUBNETS).filter_map(parse).collect()
     }
 
-    /// Whether no network can be made there.
-    fn is_hard(&self) -> bool {
-        self.by == Taker::Network
+    /// Whether the engine cannot create a network in this subnet.
+    fn is_blocking(&self) -> bool {
+        self.by == SubnetUser::Network
     }
 }
 
-impl fmt::Display for Taken {
+impl fmt::Display for OccupiedSubnet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { subnet, by, name } = self;
         match by {
-            Taker::Network => write!(f, "{subnet} of the engine's network {name}"),
-            Taker::Interface => write!(f, "{subnet} of the interface {name}"),
-            Taker::Route => write!(f, "{subnet}, which is routed to {name}"),
-            Taker::Unknown => write!(f, "{subnet} of {name}"),
+            SubnetUser::Network => write!(f, "{subnet} of the engine's network {name}"),
+            SubnetUser::Interface => write!(f, "{subnet} of the interface {name}"),
+            SubnetUser::Route => write!(f, "{subnet}, which is routed to {name}"),
+            SubnetUser::Unknown => write!(f, "{subnet} of {name}"),
         }
     }
 }
 
-impl Blocks {
-    /// Nothing is in use.
+impl HostSubnets {
+    /// Creates a state with no subnets in use.
     pub fn new(range: Subnet) -> Self {
         Self {
             range,
-            ours: Vec::new(),
-            near: Vec::new(),
+            managed: Vec::new(),
+            local: Vec::new(),
             taken: Arc::default(),
             refused: Vec::new(),
             shared: BTreeMap::new(),
@@ -107,12 +105,12 @@ impl Blocks {
         }
     }
 
-    /// The block for another network; `None`: there is none left.
+    /// Returns the subnet for a new network, or `None` if none is free.
     pub fn next(&self) -> Option<Subnet> {
         let mut all = self.used(|_| true);
         all.extend(&self.fleet.foreign);
         let last = self
-            .ours
+            .managed
             .iter()
             .chain(&self.refused)
             .chain(&self.fleet.allocated)
@@ -120,28 +118,37 @@ impl Blocks {
             .filter(|it| self.range.contains(it.base))
             .max();
         free_subnet(self.range, &all, last)
-            .or_else(|| free_subnet(self.range, &self.used(Taken::is_hard), last))
+            .or_else(|| free_subnet(self.range, &self.used(OccupiedSubnet::is_blocking), last))
     }
 
-    fn used(&self, which: impl Fn(&Taken) -> bool) -> Vec<Subnet> {
-        let taken = self.taken.iter().filter(|it| which(it)).map(|it| it.subnet);
+    fn used(&self, include: impl Fn(&OccupiedSubnet) -> bool) -> Vec<Subnet> {
+        let taken = self.taken.iter().filter(|it| include(it)).map(|it| it.subnet);
         let fleet = self.fleet.allocated.iter().chain(&self.fleet.mesh_range);
-        self.ours.iter().chain(&self.near).chain(&self.refused).chain(fleet).copied().chain(taken).collect()
+        self.managed
+            .iter()
+            .chain(&self.local)
+            .chain(&self.refused)
+            .chain(fleet)
+            .copied()
+            .chain(taken)
+            .collect()
     }
 
-    /// What a block overlaps with, what holds it hardest first.
-    fn in_the_way(&self, block: Subnet) -> Option<&Taken> {
+    /// Returns the strongest conflict with a subnet.
+    fn find_overlap(&self, block: Subnet) -> Option<&OccupiedSubnet> {
         let overlapping = self.taken.iter().filter(|it| it.subnet.overlaps(block));
         overlapping.min_by_key(|it| (it.by, it.subnet.prefix))
     }
 
-    /// What a fixed subnet would overlap with.
+    /// Describes what a fixed subnet would overlap with.
     pub(crate) fn conflict(&self, subnet: Subnet) -> Option<String> {
         // A wider route, such as a VPN's 10.0.0.0/8, leaves room for a more specific one.
-        let taken =
-            self.in_the_way(subnet).filter(|it| it.by != Taker::Route || it.subnet.prefix >= subnet.prefix);
-        let ours =
-            || self.ours.iter().find(|it| it.overlaps(subnet)).map(|it| format!("{it} of another network"));
+        let taken = self
+            .find_overlap(subnet)
+            .filter(|it| it.by != SubnetUser::Route || it.subnet.prefix >= subnet.prefix);
+        let managed = || {
+            self.managed.iter().find(|it| it.overlaps(subnet)).map(|it| format!("{it} of another network"))
+        };
         let routed = || {
             self.fleet
                 .routed
@@ -149,72 +156,83 @@ impl Blocks {
                 .find(|it| it.overlaps(subnet))
                 .map(|it| format!("{it}, which the mesh routes"))
         };
-        taken.map(ToString::to_string).or_else(ours).or_else(routed)
+        taken.map(ToString::to_string).or_else(managed).or_else(routed)
     }
 
-    /// Why there is none left, after `has no block of addresses left`.
-    pub(crate) fn why_none(&self) -> String {
-        match self.in_the_way(self.range) {
+    /// Explains why no subnet is free, as a suffix for `has no block of addresses left`.
+    pub(crate) fn exhaustion_reason(&self) -> String {
+        match self.find_overlap(self.range) {
             Some(taken) => format!("in {}, which overlaps with {taken}", self.range),
             None => format!("in {}", self.range),
         }
     }
 }
 
-/// The place of a network on a host, if there is one that it can have.
-pub fn place_of<'a>(world: &'a ProjectWorld, view: &HostView, name: &str) -> Option<&'a NetworkPlace> {
-    let place = known_place(world, &view.host.id, name)?;
-    lost(world, view, place).is_none().then_some(place)
+/// Returns a network's placement on a host, if it has a usable one.
+pub fn usable_network<'a>(
+    world: &'a ProjectSnapshot,
+    view: &HostView,
+    name: &str,
+) -> Option<&'a NetworkPlacement> {
+    let place = existing_network(world, &view.host.id, name)?;
+    subnet_conflict(world, view, place).is_none().then_some(place)
 }
 
-/// The place that a network has on a host, whatever its releases say of it: what is another about it is changed there, so
-/// that all who name it stay together. Where there are several, which older versions made, the one that most stand in.
-pub fn known_place<'a>(world: &'a ProjectWorld, host: &HostId, name: &str) -> Option<&'a NetworkPlace> {
-    let its = world.networks.iter().filter(|it| it.spec.name == name && it.host_id == *host);
-    its.min_by_key(|place| {
-        let stands = |it: &&Replica| it.stays() && it.addresses.iter().any(|at| at.network_id == place.id);
-        (Reverse(world.replicas.iter().filter(stands).count()), &place.id)
+/// Returns a network's placement on a host, regardless of what releases specify: changes are applied in place, so that
+/// all its users stay connected. If older versions created several, returns the one with the most replicas.
+pub fn existing_network<'a>(
+    world: &'a ProjectSnapshot,
+    host: &HostId,
+    name: &str,
+) -> Option<&'a NetworkPlacement> {
+    let candidates = world.networks.iter().filter(|it| it.spec.name == name && it.host_id == *host);
+    candidates.min_by_key(|place| {
+        let is_attached = |it: &&Replica| {
+            it.is_active() && it.addresses.iter().any(|address| address.network_id == place.id)
+        };
+        (Reverse(world.replicas.iter().filter(is_attached).count()), &place.id)
     })
 }
 
-/// Whether nothing outside of a network is reached from it: as the releases of those say that stand in it. While some say
-/// so and others do not, on the way from one release to the next, it is open for those that need it.
-pub fn is_internal(world: &ProjectWorld, place: &NetworkPlace) -> bool {
-    let standing =
-        || world.replicas.iter().filter(|it| it.addresses.iter().any(|at| at.network_id == place.id));
-    let say = |replica: &Replica| {
+/// Whether a network has no external access, according to the releases of the attached replicas. While they disagree
+/// during an update, it stays open for those that need access.
+pub fn is_internal(world: &ProjectSnapshot, place: &NetworkPlacement) -> bool {
+    let attached = || {
+        world.replicas.iter().filter(|it| it.addresses.iter().any(|address| address.network_id == place.id))
+    };
+    let wants_internal = |replica: &Replica| {
         let spec = world.release_of(replica)?.spec.shared.network(&place.spec.name)?;
         Some(spec.internal)
     };
-    let runs = |it: &&Replica| matches!(it.phase, Phase::Starting | Phase::Serving | Phase::Draining);
-    let running: Vec<bool> = standing().filter(runs).filter_map(say).collect();
-    let said = if running.is_empty() { standing().filter_map(say).collect() } else { running };
-    if said.is_empty() { place.spec.internal } else { said.into_iter().all(|it| it) }
+    let is_running = |it: &&Replica| matches!(it.phase, Phase::Starting | Phase::Serving | Phase::Draining);
+    let running: Vec<bool> = attached().filter(is_running).filter_map(wants_internal).collect();
+    let flags = if running.is_empty() { attached().filter_map(wants_internal).collect() } else { running };
+    if flags.is_empty() { place.spec.internal } else { flags.into_iter().all(|it| it) }
 }
 
-/// The first network of a service of which some of its replicas stand in another place than what comes to it would, and so
-/// do not reach the others.
-pub fn parted<'a>(world: &'a ProjectWorld, service: &ServiceId) -> Option<&'a str> {
-    world.replicas_of(service).filter(|it| it.stays()).find_map(|replica| {
-        let mut places = replica.addresses.iter().filter_map(|at| {
-            let place = world.networks.iter().find(|it| it.id == at.network_id)?;
-            let known = known_place(world, &place.host_id, &place.spec.name)?;
-            (known.id != place.id).then_some(place.spec.name.as_str())
+/// Returns the first network on which some of a service's replicas use a different placement than new ones would, and
+/// so cannot reach them.
+pub fn split_network<'a>(world: &'a ProjectSnapshot, service: &ServiceId) -> Option<&'a str> {
+    world.replicas_of(service).filter(|it| it.is_active()).find_map(|replica| {
+        let mut places = replica.addresses.iter().filter_map(|address| {
+            let place = world.networks.iter().find(|it| it.id == address.network_id)?;
+            let preferred = existing_network(world, &place.host_id, &place.spec.name)?;
+            (preferred.id != place.id).then_some(place.spec.name.as_str())
         });
         places.next()
     })
 }
 
-/// Why a network cannot be where it should: its host says that the engine refuses it there, or nothing of ours is there yet
-/// and something else is. A network with a container on it stays where it is, whatever is said.
-pub fn lost(world: &ProjectWorld, view: &HostView, place: &NetworkPlace) -> Option<String> {
+/// Explains why a network must leave its subnet: the engine refuses it, or it has no containers yet and something else
+/// uses the subnet. A network with a container never moves.
+pub fn subnet_conflict(world: &ProjectSnapshot, view: &HostView, place: &NetworkPlacement) -> Option<String> {
     let mut users =
-        world.replicas.iter().filter(|it| it.addresses.iter().any(|at| at.network_id == place.id));
+        world.replicas.iter().filter(|it| it.addresses.iter().any(|address| address.network_id == place.id));
     let is_fixed = place.spec.subnet.is_some() || view.blocks.shared.values().any(|it| *it == place.subnet);
-    if is_fixed || view.presence != Presence::Online || users.clone().any(|it| it.is_made()) {
+    if is_fixed || view.presence != Presence::Online || users.clone().any(|it| it.has_container()) {
         return None;
     }
-    let taken = view.blocks.in_the_way(place.subnet);
+    let taken = view.blocks.find_overlap(place.subnet);
     let subnet = place.subnet;
     if let Some(item) = view.items.iter().find(|it| is_refusal(it, place, taken)) {
         return Some(match (taken, &item.error) {
@@ -223,62 +241,66 @@ pub fn lost(world: &ProjectWorld, view: &HostView, place: &NetworkPlace) -> Opti
             (None, None) => format!("{subnet} is refused"),
         });
     }
-    // What is on its way may be made in this moment: then the host says how that went.
+    // A pending replica may be creating the network right now; wait for the host to report the result.
     if users.any(|it| it.phase != Phase::Removing) {
         return None;
     }
-    let better = |next: Subnet| view.blocks.in_the_way(next).is_none();
-    let taken = taken.filter(|it| it.is_hard() || view.blocks.next().is_some_and(better))?;
+    let is_free = |next: Subnet| view.blocks.find_overlap(next).is_none();
+    let taken = taken.filter(|it| it.is_blocking() || view.blocks.next().is_some_and(is_free))?;
     Some(format!("{subnet} overlaps with {taken}"))
 }
 
-/// Whether a host can go on to another block after this one was refused.
+/// Whether a host can try another subnet after one was refused.
 pub(crate) fn can_move(view: &HostView) -> bool {
-    view.blocks.refused.len() < REFUSALS && view.blocks.next().is_some()
+    view.blocks.refused.len() < MAX_REFUSALS && view.blocks.next().is_some()
 }
 
-/// What engines say of a block that another network has: of one that overlaps, and of the very same one.
-const REFUSED: [&str; 2] = ["overlap", "failed to allocate gateway"];
+/// Engine error messages for a subnet that another network uses: an overlapping one, and an identical one.
+const OVERLAP_ERRORS: [&str; 2] = ["overlap", "failed to allocate gateway"];
 
-/// Whether a host says that its engine does not make a network, and that is because of its block: by the engine's words, or
-/// since another network is there.
-fn is_refusal(item: &ItemResult, place: &NetworkPlace, taken: Option<&Taken>) -> bool {
-    let is_of_block = || {
+/// Whether a host reports that its engine failed to create a network because of the subnet, judging by the error
+/// message or by another network using it.
+fn is_refusal(item: &ItemResult, place: &NetworkPlacement, taken: Option<&OccupiedSubnet>) -> bool {
+    let is_subnet_error = || {
         let error = item.error.as_deref().unwrap_or_default();
-        taken.is_some_and(Taken::is_hard) || REFUSED.iter().any(|words| error.contains(words))
+        taken.is_some_and(OccupiedSubnet::is_blocking)
+            || OVERLAP_ERRORS.iter().any(|message| error.contains(message))
     };
     item.section == Section::Networks
         && item.id == place.id.as_str()
         && matches!(item.state, ItemState::Failed | ItemState::Refused)
-        && is_of_block()
+        && is_subnet_error()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn blocks(taken: &[(&str, Taker)]) -> Blocks {
-        let told = taken.iter().map(|(block, by)| TakenBlock {
+    fn blocks(taken: &[(&str, SubnetUser)]) -> HostSubnets {
+        let reported = taken.iter().map(|(block, by)| UsedSubnet {
             by: *by,
             block: (*block).to_owned(),
             name: "corp".to_owned(),
         });
-        let taken = Taken::of(&told.collect::<Vec<_>>());
-        Blocks { taken, ..Blocks::new("10.208.0.0/22".parse().unwrap()) }
+        let taken = OccupiedSubnet::from_report(&reported.collect::<Vec<_>>());
+        HostSubnets { taken, ..HostSubnets::new("10.208.0.0/22".parse().unwrap()) }
     }
 
-    fn next(blocks: &Blocks) -> Option<String> {
+    fn next(blocks: &HostSubnets) -> Option<String> {
         blocks.next().map(|it| it.to_string())
     }
 
     #[test]
-    fn blocks_keep_off_what_others_use_whatever_its_length() {
+    fn avoids_used_subnets_of_any_size() {
         let cases = [
             (&[][..], Some("10.208.0.0/24")),
-            (&[("10.208.0.0/23", Taker::Network)], Some("10.208.2.0/24")),
-            (&[("10.208.0.77/32", Taker::Interface)], Some("10.208.1.0/24")),
-            (&[("10.208.0.0/16", Taker::Network)], None),
-            (&[("10.0.0.0/8", Taker::Unknown), ("nonsense", Taker::Network)], Some("10.208.0.0/24")),
+            (&[("10.208.0.0/23", SubnetUser::Network)], Some("10.208.2.0/24")),
+            (&[("10.208.0.77/32", SubnetUser::Interface)], Some("10.208.1.0/24")),
+            (&[("10.208.0.0/16", SubnetUser::Network)], None),
+            (
+                &[("10.0.0.0/8", SubnetUser::Unknown), ("nonsense", SubnetUser::Network)],
+                Some("10.208.0.0/24"),
+            ),
         ];
         for (taken, expected) in cases {
             assert_eq!(next(&blocks(taken)).as_deref(), expected, "{taken:?}");
@@ -286,19 +308,19 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_is_routed_somewhere_as_a_whole_is_used_all_the_same_and_one_of_a_network_is_not() {
-        let routed = blocks(&[("10.0.0.0/8", Taker::Route), ("10.208.0.0/24", Taker::Network)]);
+    fn routed_range_is_usable_but_network_range_is_not() {
+        let routed = blocks(&[("10.0.0.0/8", SubnetUser::Route), ("10.208.0.0/24", SubnetUser::Network)]);
         assert_eq!(next(&routed).as_deref(), Some("10.208.1.0/24"));
-        let whole = blocks(&[("10.0.0.0/8", Taker::Route), ("10.192.0.0/10", Taker::Network)]);
+        let whole = blocks(&[("10.0.0.0/8", SubnetUser::Route), ("10.192.0.0/10", SubnetUser::Network)]);
         assert_eq!(next(&whole), None);
-        let why = "in 10.208.0.0/22, which overlaps with 10.192.0.0/10 of the engine's network corp";
-        assert_eq!(whole.why_none(), why);
+        let reason = "in 10.208.0.0/22, which overlaps with 10.192.0.0/10 of the engine's network corp";
+        assert_eq!(whole.exhaustion_reason(), reason);
     }
 
     #[test]
-    fn a_block_that_was_refused_does_not_come_again() {
+    fn refused_subnet_is_not_reused() {
         let mut blocks = blocks(&[]);
-        blocks.ours.push("10.208.0.0/24".parse().unwrap());
+        blocks.managed.push("10.208.0.0/24".parse().unwrap());
         while let Some(next) = blocks.next() {
             blocks.refused.push(next);
         }

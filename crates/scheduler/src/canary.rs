@@ -1,5 +1,5 @@
-//! Canary releases. The new replicas stay in [`Phase::Starting`], so no name or published port leads to them, while the
-//! ingress sends them a share of the requests. After the last stage the ordinary rolling update takes over.
+//! Canary releases. The new replicas stay in `Phase::Starting`, so no DNS name or published port routes to them, while
+//! the ingress sends them a share of the requests. After the last stage the ordinary rolling update takes over.
 
 pub mod gate;
 
@@ -8,24 +8,26 @@ use std::time::Duration;
 use host_proto::canary::Comparison;
 use host_proto::id::ServiceId;
 use model::UnixMillis;
-use model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectWorld, Release, Replica};
+use model::hosting::{
+    DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Release, Replica,
+};
 use model::service::canary::{Approval, CanarySpec, LowTraffic, Stage, StageState};
 
 use self::gate::Finding;
-use crate::judge::{Verdict, judge};
+use crate::judge::{Verdict, evaluate};
 use crate::step::{Change, Step};
 
-/// How often the traffic of a stage is judged.
+/// Interval at which a stage's traffic is evaluated.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A service's canary that has a stage left.
+/// A service's canary that has stages remaining.
 #[derive(Debug, Clone, Copy)]
 pub struct Canary<'a> {
-    world: &'a ProjectWorld,
+    world: &'a ProjectSnapshot,
     item: &'a DeploymentItem,
     release: &'a Release,
     deployment: i64,
-    /// What the service asks for.
+    /// The service's canary settings.
     pub spec: &'a CanarySpec,
     /// The index of the current stage.
     pub index: usize,
@@ -33,10 +35,10 @@ pub struct Canary<'a> {
 
 impl<'a> Canary<'a> {
     /// The running canary of a service.
-    pub fn of(world: &'a ProjectWorld, service: &ServiceId) -> Option<Self> {
+    pub fn of(world: &'a ProjectSnapshot, service: &ServiceId) -> Option<Self> {
         let deployment = world.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
         let item = deployment.items.iter().find(|it| it.service_id == *service)?;
-        let index = item.canary.iter().position(|it| !it.state.is_over())?;
+        let index = item.canary.iter().position(|it| !it.state.is_finished())?;
         let release = world.releases.get(item.to.as_ref()?)?;
         Some(Self {
             world,
@@ -64,32 +66,32 @@ impl<'a> Canary<'a> {
         all.filter(move |it| it.phase == Phase::Starting && it.release_id == self.release.id)
     }
 
-    /// How many replicas the largest stage needs, so that none has more than its usual load.
+    /// Returns the number of replicas that the largest stage needs, so that none exceeds its usual load.
     pub(crate) fn size(&self, replicas: usize) -> usize {
         (replicas * self.spec.stages.last().map_or(1, |it| usize::from(*it))).div_ceil(100)
     }
 
-    /// The state that the current stage should have, or why it fails.
+    /// Returns the state that the current stage should have, or the reason why it fails.
     fn decide(&self, traffic: &Comparison, now: UnixMillis) -> Result<StageState, String> {
         let (stage, spec) = (self.stage(), self.spec);
         let Some(started) = stage.started_at else {
-            let is_ready = |it| judge(it, self.release, now) == Verdict::Ready;
+            let is_ready = |it| evaluate(it, self.release, now) == Verdict::Ready;
             let starts = self.replicas().next().is_some() && self.replicas().all(is_ready);
             return Ok(if starts { StageState::Soaking } else { StageState::Pending });
         };
         let soaked = now >= started.after(Duration::from_millis(spec.soak_ms));
         let approved = stage.approved_by.is_some();
-        let asks = !approved
+        let needs_approval = !approved
             && (spec.approval == Approval::Every || (spec.approval == Approval::First && self.index == 0));
         Ok(match (gate::compare(spec, traffic, soaked), spec.on_low_traffic) {
-            (Finding::Worse(why), _) => return Err(why),
+            (Finding::Worse(failure), _) => return Err(failure),
             _ if !soaked => StageState::Soaking,
-            // Only a worse result takes the decision away from the operator.
-            _ if asks && stage.state == StageState::AwaitingApproval => stage.state,
-            (Finding::Good, _) if asks => StageState::AwaitingApproval,
+            // Only a worse result overrides a pending approval.
+            _ if needs_approval && stage.state == StageState::AwaitingApproval => stage.state,
+            (Finding::Good, _) if needs_approval => StageState::AwaitingApproval,
             (Finding::Good, _) => StageState::Passed,
             _ if approved => StageState::Unjudged,
-            (Finding::Inconclusive, LowTraffic::Continue) if !asks => StageState::Unjudged,
+            (Finding::Inconclusive, LowTraffic::Continue) if !needs_approval => StageState::Unjudged,
             (_, LowTraffic::Rollback) => {
                 return Err(format!(
                     "too little traffic to judge: it got {} requests",
@@ -120,21 +122,24 @@ impl<'a> Canary<'a> {
     fn change(&self, state: StageState, traffic: Comparison, now: UnixMillis) -> Change {
         let mut stages = self.item.canary.clone();
         let stage = &mut stages[self.index];
-        (stage.state, stage.traffic, stage.started_at) = (state, traffic, stage.started_at.or(Some(now)));
+        stage.state = state;
+        stage.traffic = traffic;
+        stage.started_at = stage.started_at.or(Some(now));
         if let (StageState::Passed | StageState::Unjudged, Some(next)) =
             (state, stages.get_mut(self.index + 1))
         {
-            (next.state, next.started_at) = (StageState::Soaking, Some(now));
+            next.state = StageState::Soaking;
+            next.started_at = Some(now);
         }
         Change::Canary { service_id: self.item.service_id.clone(), stages }
     }
 }
 
-/// Advances the canaries of a project. `traffic` sums a stage's requests over the ingress
-/// hosts; it also says whether all have reported. Until then a stage can fail on its errors, but not end otherwise.
+/// Advances the canaries of a project. `traffic` returns a stage's requests summed over the ingress hosts, and whether
+/// all of them have reported. Until they have, a stage can fail on its errors but cannot end otherwise.
 pub fn advance(
     step: &mut Step,
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     now: UnixMillis,
     traffic: impl Fn(&str) -> (Comparison, bool),
 ) {
@@ -150,13 +155,13 @@ pub fn advance(
         }
         let decided = canary.decide(&traffic, now);
         let state = decided.clone().unwrap_or(StageState::Failed);
-        step.waits.extend(canary.wait(state).map(|what| (service_id.clone(), what)));
-        if let Err(why) = decided {
-            let why = format!("{} failed: {why}", canary.name());
-            let reason = Some(format!("{}: {why}", canary.item.service_name));
+        step.waits.extend(canary.wait(state).map(|description| (service_id.clone(), description)));
+        if let Err(failure) = decided {
+            let failure = format!("{} failed: {failure}", canary.name());
+            let reason = Some(format!("{}: {failure}", canary.item.service_name));
             step.changes = vec![
                 canary.change(state, traffic, now),
-                Change::Item { service_id, outcome: ItemOutcome::Failed(why) },
+                Change::Item { service_id, outcome: ItemOutcome::Failed(failure) },
                 Change::Deployment { state: DeploymentState::RollingBack, reason },
             ];
             return;
@@ -165,7 +170,7 @@ pub fn advance(
     }
 }
 
-/// The result of a finished canary.
+/// Summarizes the result of a finished canary.
 pub fn summary(stages: &[Stage]) -> Option<String> {
     let requests = stages.iter().map(|it| it.traffic.canary.requests()).fold(0, u64::saturating_add);
     match (stages.iter().filter(|it| it.state != StageState::Passed).count(), stages.len()) {

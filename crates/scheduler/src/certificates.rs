@@ -9,9 +9,9 @@ use host_proto::message::CertFailure;
 use model::UnixMillis;
 use model::hosting::ingress::{Certificate, DnsProvider, LETS_ENCRYPT, Order};
 
-/// Most attempts open at once.
+/// Maximum number of concurrent attempts.
 const MAX_OPEN: usize = 8;
-/// An attempt without a result by then has failed.
+/// An attempt without a result after this time has failed.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_mins(10);
 /// Minutes to wait after each failure at the CA. Let's Encrypt allows five failed validations per name and hour.
 const CA_BACKOFF: [u64; 4] = [5, 60, 6 * 60, 24 * 60];
@@ -24,7 +24,7 @@ const WILDCARD: &str = "a wildcard domain needs an uploaded certificate or a DNS
 const PRIVATE_TLDS: [&str; 8] =
     ["arpa", "example", "internal", "invalid", "lan", "local", "localhost", "test"];
 
-/// What the decisions are based on.
+/// Inputs for certificate decisions.
 #[derive(Debug, Clone, Copy)]
 pub struct CertificateWorld<'a> {
     /// Names that are served over HTTPS.
@@ -83,7 +83,7 @@ pub fn renew_at(certificate: &Certificate, directory: &str) -> UnixMillis {
     }
 }
 
-/// Why a name cannot be ordered from a directory.
+/// Explains why a name cannot be ordered from a directory, if it cannot.
 pub fn unobtainable(name: &str, directory: &str, dns: Option<&DnsProvider>) -> Option<&'static str> {
     if is_foreign_wildcard(name, dns) {
         return Some(WILDCARD);
@@ -115,7 +115,7 @@ pub fn primary<'a>(hosts: &'a [HostId], orders: &[Order]) -> Option<&'a HostId> 
     hosts.iter().find(busy).or(hosts.first())
 }
 
-/// An order after its attempt failed.
+/// Returns an order updated for a failed attempt.
 pub fn failed(
     order: &Order,
     code: CertFailure,
@@ -141,7 +141,7 @@ pub fn failed(
 }
 
 impl CertificateWorld<'_> {
-    /// What to store now.
+    /// Returns the changes to store.
     pub fn decide(&self, now: UnixMillis) -> Vec<Decision> {
         let mut decisions: Vec<_> = self.orders.iter().filter_map(|order| self.review(order, now)).collect();
         let served = |it: &Certificate| self.names.iter().any(|name| it.covers(name));

@@ -1,5 +1,5 @@
-//! What a host is told: the desired state as it follows from what is stored. Networks and volumes that something uses,
-//! files, replicas in every phase but the last, the ports and names that lead to those which work.
+//! Computes a host's desired state from stored data: the networks and volumes in use, files, replicas in every phase
+//! except removal, and the ports and DNS names that route to working replicas.
 
 pub(crate) mod names;
 mod replicas;
@@ -16,42 +16,42 @@ use host_proto::desired::{
 use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
 use host_proto::secret::Secret;
 use model::hosting::{
-    Host, HostMode, NetworkPlace, Phase, ProjectWorld, Release, Replica, Service, VolumePlace,
+    Host, HostMode, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Service, VolumePlacement,
 };
 
 pub use routes::{route_of, routes_of};
 
 use crate::blocks::is_internal;
-use crate::world::Closed;
+use crate::world::IsolatedNetworks;
 
-/// The zone of names that only containers see.
+/// DNS zone that only containers can resolve.
 pub const DOMAIN: &str = "internal";
-/// How long an answer may be kept, in seconds (R59).
+/// TTL of DNS answers, in seconds (R59).
 pub const TTL_S: u32 = 2;
-/// A host may remove so many networks that nothing wants: nothing is lost with one, and an address range that stays is in the
-/// way of the next project that is given it. The agent removes none that a container is on.
-const NETWORKS: u32 = 1_024;
+/// Removal budget for unused networks. It is large because removing a network loses no data, and a leftover subnet
+/// blocks the next project that is assigned it. The agent never removes a network that has containers.
+const MAX_NETWORK_REMOVALS: u32 = 1_024;
 
-/// All that the state of one host follows from.
+/// Inputs for computing one host's desired state.
 #[derive(Debug, Clone)]
 pub struct HostWorld<'a> {
-    /// The host.
     pub host: &'a Host,
-    /// The history that generations count in.
+    /// The epoch that `generation` belongs to.
     pub epoch: &'a str,
-    /// The number of this state.
+    /// The generation of this state.
     pub generation: u64,
     /// Projects that have something on the host.
-    pub projects: &'a [ProjectWorld],
-    /// The files that their replicas see.
+    pub projects: &'a [ProjectSnapshot],
+    /// The files that their replicas mount.
     pub files: &'a BTreeMap<FileId, FileContent>,
     /// Credentials for registries.
     pub registries: &'a [RegistryAuth],
-    /// Replicas that the host has and nobody knows: they go, once the host may remove anything.
+    /// Number of replicas on the host that the server does not know. They are removed once the host may remove
+    /// anything.
     pub unknown: usize,
 }
 
-/// A file as a host gets it.
+/// A file as it is sent to a host.
 #[derive(Debug, Clone)]
 pub struct FileContent {
     /// SHA-256 of the content, in hexadecimal.
@@ -76,7 +76,11 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
     };
     state.gc = Gc::default();
     state.dns = Dns { domain: DOMAIN.to_owned(), ttl_s: TTL_S, ..Dns::default() };
-    let mut removals = Removals { replicas: small(world.unknown), networks: NETWORKS, ..Removals::default() };
+    let mut removals = Removals {
+        replicas: saturating_u32(world.unknown),
+        networks: MAX_NETWORK_REMOVALS,
+        ..Removals::default()
+    };
     for project in world.projects {
         add_project(world, project, &mut state, &mut removals);
     }
@@ -84,20 +88,20 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
         replicas::join_other_projects(world.projects, world.host, spec);
     }
     shared_networks::merge(world.projects, &mut state);
-    // A volume that another project uses is given up, not deleted.
-    let kept: BTreeSet<String> = state
+    // A volume that another project uses is released, not deleted.
+    let present: BTreeSet<String> = state
         .volumes
         .iter()
         .filter(|it| it.state == VolumeState::Present)
         .map(|it| it.name.clone())
         .collect();
     for volume in
-        state.volumes.iter_mut().filter(|it| it.state == VolumeState::Delete && kept.contains(&it.name))
+        state.volumes.iter_mut().filter(|it| it.state == VolumeState::Delete && present.contains(&it.name))
     {
         volume.origin = Some(VolumeOrigin::External);
     }
     state.removals = removals;
-    // A host is told the credentials that its own images need, and no others.
+    // Send a host only the credentials that its own images need.
     let needs = |auth: &&RegistryAuth| state.replicas.iter().any(|spec| auth.is_for(spec.image.registry()));
     let auth = world.registries.iter().filter(needs).cloned().collect();
     state.registry = Registry { address: None, auth };
@@ -108,14 +112,14 @@ pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
 
 fn add_project(
     world: &HostWorld<'_>,
-    project: &ProjectWorld,
+    project: &ProjectSnapshot,
     state: &mut DesiredState,
     removals: &mut Removals,
 ) {
-    let here: Vec<_> = project.replicas.iter().filter(|it| it.host_id == world.host.id).collect();
+    let local: Vec<_> = project.replicas.iter().filter(|it| it.host_id == world.host.id).collect();
     let containers = || project.containers().filter(|it| it.host_id == world.host.id);
-    removals.replicas += small(containers().filter(|it| it.phase == Phase::Removing).count());
-    let running: Vec<_> = here.iter().copied().filter(|it| it.phase != Phase::Removing).collect();
+    removals.replicas += saturating_u32(containers().filter(|it| it.phase == Phase::Removing).count());
+    let running: Vec<_> = local.iter().copied().filter(|it| it.phase != Phase::Removing).collect();
     let used: BTreeSet<&NetworkId> =
         containers().flat_map(|it| it.addresses.iter().map(|address| &address.network_id)).collect();
     for place in project.networks.iter().filter(|it| it.host_id == world.host.id) {
@@ -124,7 +128,7 @@ fn add_project(
         }
     }
     for place in project.volumes.iter().filter(|it| it.host_id == world.host.id) {
-        removals.volumes += u32::from(place.doomed);
+        removals.volumes += u32::from(place.pending_deletion);
         state.volumes.push(volume(project, place));
     }
     for replica in &running {
@@ -141,7 +145,7 @@ fn add_project(
         state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
         state.replicas.push(built.spec);
     }
-    let jobs = project.jobs.iter().filter(|it| it.replica.host_id == world.host.id && it.replica.stays());
+    let jobs = project.jobs.iter().filter(|it| it.replica.host_id == world.host.id && it.replica.is_active());
     for built in jobs.filter_map(|it| replicas::job(project, it, world.host)) {
         state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
         state.replicas.push(built.spec);
@@ -168,7 +172,7 @@ fn content(world: &HostWorld<'_>, wanted: &replicas::FileUse) -> Option<File> {
     })
 }
 
-fn network(project: &ProjectWorld, place: &NetworkPlace) -> Network {
+fn network(project: &ProjectSnapshot, place: &NetworkPlacement) -> Network {
     Network {
         id: place.id.clone(),
         name: network_name(&project.project.name, place),
@@ -185,14 +189,14 @@ fn network(project: &ProjectWorld, place: &NetworkPlace) -> Network {
 }
 
 /// The engine's name for a network of a project.
-pub fn network_name(project: &str, place: &NetworkPlace) -> String {
-    let own = || format!("muster-{project}-{}-{}", place.spec.name, tail(place.id.as_str()));
+pub fn network_name(project: &str, place: &NetworkPlacement) -> String {
+    let own = || format!("muster-{project}-{}-{}", place.spec.name, id_suffix(place.id.as_str()));
     place.spec.joined.as_ref().map_or_else(own, |it| it.name.clone())
 }
 
-/// How many bytes a replica takes in a state.
-pub(crate) fn bytes_of(
-    project: &ProjectWorld,
+/// Returns a replica's serialized size in a desired state.
+pub(crate) fn serialized_size(
+    project: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     replica: &Replica,
@@ -202,28 +206,28 @@ pub(crate) fn bytes_of(
     serde_json::to_vec(&built.spec).map_or(0, |text| text.len())
 }
 
-/// The networks of a state from which nothing outside is reached.
-pub fn closed_of(state: &DesiredState) -> Closed {
-    let closed = state.networks.iter().filter(|it| it.egress != Egress::Allow);
-    closed.map(|it| it.id.clone()).collect()
+/// Returns the networks in a state that have no external access.
+pub fn internal_networks(state: &DesiredState) -> IsolatedNetworks {
+    let internal = state.networks.iter().filter(|it| it.egress != Egress::Allow);
+    internal.map(|it| it.id.clone()).collect()
 }
 
-fn volume(project: &ProjectWorld, place: &VolumePlace) -> Volume {
+fn volume(project: &ProjectSnapshot, place: &VolumePlacement) -> Volume {
     Volume {
         id: place.id.clone(),
         name: engine_volume_name(project, place),
         origin: place.spec.engine_name.as_ref().map(|(origin, _)| *origin),
-        uploads: uploads::of(project, place),
+        uploads: uploads::volume_uploads(project, place),
         driver: place.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
         options: place.spec.options.clone(),
-        state: if place.doomed { VolumeState::Delete } else { VolumeState::Present },
-        delete_confirmation: place.doomed.then(|| place.id.to_string()),
+        state: if place.pending_deletion { VolumeState::Delete } else { VolumeState::Present },
+        delete_confirmation: place.pending_deletion.then(|| place.id.to_string()),
         owner_service_id: None,
     }
 }
 
 /// The name that a volume has in the engine.
-pub fn engine_volume_name(project: &ProjectWorld, place: &VolumePlace) -> String {
+pub fn engine_volume_name(project: &ProjectSnapshot, place: &VolumePlacement) -> String {
     match &place.spec.engine_name {
         Some((_, name)) => name.clone(),
         None => volume_name(&project.project.name, &place.spec.name, &place.id),
@@ -232,25 +236,25 @@ pub fn engine_volume_name(project: &ProjectWorld, place: &VolumePlace) -> String
 
 /// The engine's name for a volume of a project.
 pub(crate) fn volume_name(project: &str, volume: &str, id: &VolumeId) -> String {
-    format!("muster-{project}-{volume}-{}", tail(id.as_str()))
+    format!("muster-{project}-{volume}-{}", id_suffix(id.as_str()))
 }
 
-/// The name of a network's interface: at most 15 bytes, and with a beginning that the firewall knows.
+/// Returns a network's interface name: at most 15 bytes, with a prefix that the firewall recognises.
 pub fn bridge(id: &NetworkId) -> String {
     format!("mst{}", &crate::hash::spec_hash(id.as_str(), [])[..10])
 }
 
-/// The end of an identifier, in lower case: enough to tell apart what has the same name.
-pub(crate) fn tail(id: &str) -> String {
+/// Returns the end of an ID in lower case, which is enough to distinguish objects with the same name.
+pub(crate) fn id_suffix(id: &str) -> String {
     let from = id.len().saturating_sub(6);
     id.get(from..).unwrap_or(id).to_ascii_lowercase()
 }
 
 /// The name of a replica's container.
 pub fn container_name(project: &str, service: &str, number: u32, id: &ReplicaId) -> String {
-    format!("{project}-{service}-{number}-{}", tail(id.as_str()))
+    format!("{project}-{service}-{number}-{}", id_suffix(id.as_str()))
 }
 
-fn small(count: usize) -> u32 {
+fn saturating_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }

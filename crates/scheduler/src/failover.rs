@@ -1,4 +1,4 @@
-//! The clocks of unresponsive hosts: when their replicas leave routes and DNS (OFF-1), when they are started elsewhere
+//! Timers for unresponsive hosts: when their replicas leave routes and DNS (OFF-1), when they are started elsewhere
 //! (OFF-2), and when so many hosts are silent that the server suspects its own network and waits (OFF-5).
 
 use std::collections::BTreeMap;
@@ -30,9 +30,8 @@ impl Default for Timers {
 /// An unresponsive host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outage {
-    /// Its stage.
     pub stage: Stage,
-    /// When its replicas are started elsewhere, while that clock runs.
+    /// When its replicas will be started elsewhere, while that timer runs.
     pub failover_at: Option<Moment>,
 }
 
@@ -42,7 +41,7 @@ pub struct Monitor {
     timers: Timers,
     outages: BTreeMap<HostId, Outage>,
     held_until: Option<Moment>,
-    /// No clock starts earlier: the server's start (OFF-4), or the last moment of a hold.
+    /// Earliest start of any timer: the server's start (OFF-4), or the last moment of a hold.
     floor: Moment,
 }
 
@@ -67,7 +66,7 @@ impl Monitor {
         self.outages.get(host).map(|it| it.stage)
     }
 
-    /// Whether routes and DNS may lead to a host.
+    /// Whether routes and DNS may point to a host.
     pub fn is_reachable(&self, host: &HostId) -> bool {
         !matches!(self.stage(host), Some(Stage::Offline | Stage::FailedOver))
     }
@@ -82,14 +81,14 @@ impl Monitor {
         self.held_until
     }
 
-    /// Advances the clocks. `silent` has the unresponsive hosts with the time of their last sign of life, and
-    /// `responsive` counts the others.
+    /// Advances the timers. `silent` maps unresponsive hosts to the time of their last activity, and `responsive`
+    /// counts the others.
     pub fn tick(&mut self, now: Moment, silent: &BTreeMap<HostId, Moment>, responsive: usize) {
         let Timers { offline_after, failover_after } = self.timers;
         let suspects = silent.iter().filter(|(host, _)| !self.is_failed_over(host));
         let overdue = suspects.clone().any(|(_, since)| now >= self.floor.max(*since) + offline_after);
         let holds = (overdue || self.held_until.is_some()) && is_mass_silence(suspects.count(), responsive);
-        // With no host left to hear from, time proves nothing.
+        // If no host responds, elapsed time proves nothing, so the hold is extended.
         let running = self.held_until.filter(|_| responsive > 0);
         self.held_until = holds.then(|| running.unwrap_or(now + failover_after * HOLD_DELAYS));
         let expired = self.held_until.take_if(|until| now >= *until).is_some();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use host_proto::id::HostId;
-use model::hosting::{ProjectWorld, Release, Service};
+use model::hosting::{ProjectSnapshot, Release, Service};
 use model::service::Scale;
 
 use crate::anonymous;
@@ -14,7 +14,7 @@ use crate::world::HostView;
 pub type Slots = BTreeMap<u32, Option<HostId>>;
 
 /// The slots of a release. `hosts` must be all hosts if it is global.
-pub fn slots(world: &ProjectWorld, service: &Service, release: &Release, hosts: &[HostView]) -> Slots {
+pub fn slots(world: &ProjectSnapshot, service: &Service, release: &Release, hosts: &[HostView]) -> Slots {
     if release.spec.scale != Scale::Global {
         return (1..=release.spec.scale.count()).map(|number| (number, None)).collect();
     }
@@ -27,8 +27,8 @@ pub fn slots(world: &ProjectWorld, service: &Service, release: &Release, hosts: 
         return slots;
     }
     for view in hosts.iter().filter(is_needed).filter(|view| matches_placement(release, view)) {
-        let here = world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id);
-        match here.map(|it| it.number).filter(|number| !slots.contains_key(number)).min() {
+        let existing = world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id);
+        match existing.map(|it| it.number).filter(|number| !slots.contains_key(number)).min() {
             Some(number) => drop(slots.insert(number, Some(view.host.id.clone()))),
             None if eligible(world, service, release, view) => vacant.push(&view.host.id),
             None => {}
@@ -38,13 +38,14 @@ pub fn slots(world: &ProjectWorld, service: &Service, release: &Release, hosts: 
         let is_free = |number: &u32| {
             !slots.contains_key(number)
                 && world.replicas_of(&service.id).all(|it| it.number != *number)
-                && anonymous::home(world, service, *number).is_none_or(|home| home == host)
+                && anonymous::volume_host(world, service, *number)
+                    .is_none_or(|volume_host| volume_host == host)
         };
         let number = (1..u32::MAX).find(is_free);
         slots.extend(number.map(|number| (number, Some(host.clone()))));
     }
     if slots.is_empty() {
-        // Placing this one fails with the reason of every host.
+        // Placing this slot fails, which reports every host's refusal.
         slots.insert(1, None);
     }
     slots

@@ -1,5 +1,5 @@
-//! The two hashes that say whether a container is another one: that of a release (container and files), and that of a
-//! replica, which adds the networks that it really stands in.
+//! The two hashes that decide whether a container must be replaced: the release hash (container and files), and the
+//! replica hash, which adds the networks that it is actually attached to.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use model::hosting::FileKind;
 use model::service::ContainerSpec;
 use sha2::{Digest, Sha256};
 
-/// The hash of what each replica of a release is. Two releases with the same one have the same replicas, and going from
-/// one to the other touches no container.
+/// Hashes a release's container and files. Releases with the same hash have identical replicas, so switching between
+/// them touches no container.
 pub fn container_hash(
     container: &ContainerSpec,
     files: &BTreeMap<(FileKind, String), FileId>,
@@ -26,7 +26,7 @@ pub fn container_hash(
     Ok(hex::encode(hasher.finalize()))
 }
 
-/// The hash of a replica: its release's, and its networks, which an engine cannot change in place (R35).
+/// Hashes a replica: its release's hash and its networks, which an engine cannot change in place (R35).
 pub fn spec_hash<'a>(container_hash: &str, networks: impl IntoIterator<Item = &'a NetworkId>) -> String {
     let mut hasher = Sha256::new();
     hasher.update(b"muster replica 1\0");
@@ -38,7 +38,7 @@ pub fn spec_hash<'a>(container_hash: &str, networks: impl IntoIterator<Item = &'
     hex::encode(hasher.finalize())
 }
 
-/// The identifier of a port of a service on any host: the same as long as the port is the same.
+/// Returns the route ID of a service's port. It is the same on every host, and stable while the port is unchanged.
 pub fn route_id(service: &str, port: u16, protocol: &str, ip: &str) -> Option<RouteId> {
     let mut hasher = Sha256::new();
     hasher.update(format!("muster route 1\0{service}\0{port}\0{protocol}\0{ip}"));

@@ -1,4 +1,4 @@
-//! Ingress decisions: which hosts run the proxy, where each domain leads, and when a drained backend may stop.
+//! Ingress decisions: which hosts run the proxy, where each domain routes to, and when a drained backend may stop.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -6,22 +6,24 @@ use std::time::Duration;
 
 use host_proto::canary::Split;
 use host_proto::desired::{
-    Action, Chain, Egress, FirewallRule, HttpRoute, Ingress, Network, PortRange, Protocol, Upstream, Where,
+    Action, AddressMatch, Chain, Egress, FirewallRule, HttpRoute, Ingress, Network, PortRange, Protocol,
+    Upstream,
 };
 use model::UnixMillis;
 use model::hosting::ingress::{Claim, Domains};
-use model::hosting::{Host, Phase, ProjectWorld, Replica};
+use model::hosting::{Host, Phase, ProjectSnapshot, Replica};
 
 use crate::canary::Canary;
 use crate::step::{Change, Step};
 
 /// The host label that selects ingress hosts.
 const LABEL: &str = "ingress";
-/// Longest wait for ingress hosts to release a replica. A host that has died is offline before this ends.
+/// Timeout for ingress hosts to release a replica. A dead host is marked offline before it expires.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(90);
-const RECHECK: Duration = Duration::from_millis(250);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The ingress hosts, oldest first: those labelled `ingress=true`, or without any such host all but `ingress=false`.
+/// Returns the ingress hosts, oldest first: those labelled `ingress=true` or, if there are none, all except those
+/// labelled `ingress=false`.
 pub fn hosts(all: &[Host]) -> Vec<&Host> {
     let labelled = |host: &Host, value| host.labels.get(LABEL).is_some_and(|it| it == value);
     let explicit = all.iter().any(|host| labelled(host, "true"));
@@ -77,7 +79,8 @@ fn upstream(claim: &Claim<'_>, replica: &Replica, ip: Ipv4Addr) -> Option<Upstre
     Some(Upstream { replica_id: replica.id.clone(), ip: ip.into(), port: own.unwrap_or(claim.domain).port })
 }
 
-/// The share of a running canary stage. Without a ready replica, the old release serves it, and it counts as failed.
+/// Returns the traffic split of a running canary stage. Without a ready replica, the old release serves the canary's
+/// share, which counts as failed.
 fn split(claim: &Claim<'_>, address: impl Fn(&Replica) -> Option<Ipv4Addr>) -> Option<Split> {
     let canary = Canary::of(claim.project, &claim.service.id).filter(|it| it.stage().started_at.is_some())?;
     // A host that cannot reach the new replicas has nothing to compare.
@@ -94,8 +97,8 @@ pub fn hairpin_rule(network: &Network, ingress: &Ingress) -> Option<FirewallRule
         chain: Chain::HostIn,
         action: Action::Accept,
         proto: Some(Protocol::Tcp),
-        src: Where::Network(network.id.clone()),
-        dst: Where::Any,
+        src: AddressMatch::Network(network.id.clone()),
+        dst: AddressMatch::Any,
         ports: [ingress.http_port, ingress.https_port]
             .map(|port| PortRange { first: port, last: port })
             .into(),
@@ -103,27 +106,27 @@ pub fn hairpin_rule(network: &Network, ingress: &Ingress) -> Option<FirewallRule
     })
 }
 
-/// Keeps draining replicas running while `user` names an ingress host that uses them. The last replica of a service is not
-/// held, because its domain is down until a replacement runs.
+/// Keeps draining replicas running while `used_by` names an ingress host that routes to them. The last replica of a
+/// service is not held, because its domain is down until a replacement runs.
 pub fn hold_stops(
     step: &mut Step,
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     now: UnixMillis,
-    user: impl Fn(&Replica) -> Option<String>,
+    used_by: impl Fn(&Replica) -> Option<String>,
 ) {
     for replica in world.replicas.iter().filter(|it| it.phase == Phase::Draining) {
         let stop = Change::Phase { replica_id: replica.id.clone(), phase: Phase::Removing };
         if step.changes.contains(&stop)
             && now < replica.phase_since.after(RELEASE_TIMEOUT)
             && world.replicas_of(&replica.service_id).any(|it| it.phase == Phase::Serving)
-            && let Some(host) = user(replica)
+            && let Some(host) = used_by(replica)
         {
             step.changes.retain(|it| *it != stop);
             step.waits.insert(
                 replica.service_id.clone(),
                 format!("the ingress on {host} to drain replica {}", replica.number),
             );
-            step.look_at = step.look_at.into_iter().chain([now.after(RECHECK)]).min();
+            step.requeue_at = step.requeue_at.into_iter().chain([now.after(RECHECK_INTERVAL)]).min();
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Jobs of a project: which pre-deploy jobs hold a deployment back, which cron jobs are due, and where and when each
-//! run starts. Like [`crate::step`], it looks at the stored state anew each time.
+//! Schedules a project's jobs: which pre-deploy jobs block a deployment, which cron jobs are due, and where and when
+//! each run starts. Like `crate::step`, it derives everything from the stored state each time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,25 +8,24 @@ use host_proto::id::{HostId, ReleaseId, ReplicaId, ServiceId, TaskId};
 use host_proto::task::{Outcome, Status};
 use model::UnixMillis;
 use model::hosting::{
-    DeploymentState, ItemOutcome, JobContainer, Phase, ProjectWorld, Release, Service, Task, TaskDetails,
+    DeploymentState, ItemOutcome, JobContainer, Phase, ProjectSnapshot, Release, Service, Task, TaskDetails,
     TaskKind,
 };
 use model::service::{JobSpec, Overlap, Scale};
 
-use crate::judge::{Verdict, judge_prepared};
+use crate::judge::{Verdict, evaluate_prepared};
 use crate::step::{Change, Step};
-use crate::world::{HostView, gone};
+use crate::world::{HostView, offline_host};
 
-/// A run that is later than this was missed, and the catch-up policy applies.
+/// A run that is later than this counts as missed, and the catch-up policy applies.
 const MISSED_AFTER: Duration = Duration::from_secs(60);
-/// How soon to look again for a host that may be reconnecting.
-const AWAITED: Duration = Duration::from_secs(1);
+/// Delay before checking again for a host that may be reconnecting.
+const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What job decisions look at.
+/// Inputs for job decisions.
 #[derive(Debug, Clone, Copy)]
 pub struct JobWorld<'a> {
-    /// The project.
-    pub world: &'a ProjectWorld,
+    pub world: &'a ProjectSnapshot,
     /// Its unfinished runs, and the pre-deploy runs of its deployment's releases.
     pub runs: &'a [Task],
     /// For each service and cron job: the schedule, and until when it has been evaluated.
@@ -35,62 +34,59 @@ pub struct JobWorld<'a> {
     pub deployed: &'a BTreeSet<ReleaseId>,
     /// The hosts that can run jobs. Needed only while a run is queued.
     pub hosts: &'a [HostView],
-    /// The time.
     pub now: UnixMillis,
 }
 
-/// Something to do about jobs.
+/// A change to a project's jobs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JobChange {
     /// A new run of a service's job. With an outcome it is only recorded.
     Create {
-        /// Why it runs.
         kind: TaskKind,
         /// The service's name.
         service: String,
         /// The job's name.
         name: String,
-        /// What it runs.
+        /// The command and timeout.
         details: TaskDetails,
-        /// Why it does not run.
+        /// Set if the run is skipped.
         outcome: Option<Outcome>,
     },
-    /// A run gets a container on a host, made from this copy of a release.
+    /// Creates a run's container on a host, from this copy of a release.
     Place(TaskId, HostId, Box<Release>),
-    /// A run's container exists and is to be started.
+    /// Starts a run's container.
     Start(TaskId, ReplicaId),
-    /// A running job is to be cancelled.
+    /// Cancels a running job.
     Cancel(TaskId),
-    /// A run that has not started ends.
+    /// Ends a run that has not started.
     Finish(TaskId, Outcome),
-    /// The container of a finished run is removed.
+    /// Removes the container of a finished run.
     Remove(ReplicaId),
-    /// A service's cron job has been evaluated until now for this schedule.
+    /// Records that a service's cron job has been evaluated up to the present for this schedule.
     Checked(ServiceId, String, String),
     /// A service no longer has this cron job.
     Unscheduled(ServiceId, String),
 }
 
-/// What happens next with the jobs of a project.
+/// The result of one job scheduling step.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JobStep {
-    /// What to do.
     pub changes: Vec<JobChange>,
-    /// Services of the deployment that keep their current release for now, and what they wait for.
+    /// Services in the deployment that stay on their current release, with what they are waiting for.
     pub held: BTreeMap<ServiceId, String>,
     /// The service whose pre-deploy job failed, the run, and why. The deployment rolls back.
     pub failed: Option<(ServiceId, TaskId, String)>,
-    /// When to look again at the latest.
-    pub look_at: Option<UnixMillis>,
+    /// Latest time at which to reconcile again.
+    pub requeue_at: Option<UnixMillis>,
 }
 
 impl JobStep {
-    fn look_at(&mut self, at: UnixMillis) {
-        self.look_at = Some(self.look_at.map_or(at, |it| it.min(at)));
+    fn requeue_by(&mut self, at: UnixMillis) {
+        self.requeue_at = Some(self.requeue_at.map_or(at, |it| it.min(at)));
     }
 }
 
-/// Decides what happens next.
+/// Computes the next job changes.
 pub fn step(jobs: &JobWorld<'_>) -> JobStep {
     let mut step = JobStep::default();
     for JobContainer { task_id, replica, .. } in &jobs.world.jobs {
@@ -138,7 +134,7 @@ impl<'a> JobWorld<'a> {
         };
         let mut pending = BTreeMap::new();
         for service in world.services.iter().filter(|it| waiting(&it.name)) {
-            let Some(release) = world.wanted(service).release else { continue };
+            let Some(release) = world.desired(service).release else { continue };
             let runs = |name: &'a str| {
                 let of_job =
                     move |it: &&Task| it.name == name && it.details.release_id.as_ref() == Some(&release.id);
@@ -153,9 +149,9 @@ impl<'a> JobWorld<'a> {
             let run = runs(name).find(|it| it.outcome.is_none() || it.created_at >= deployment.created_at);
             match run.map(|it| (it, &it.outcome)) {
                 Some((run, Some(outcome))) => {
-                    let why = outcome.error.as_deref().unwrap_or(outcome.status.as_str());
+                    let cause = outcome.error.as_deref().unwrap_or(outcome.status.as_str());
                     let text =
-                        format!("pre-deploy job {name} failed: {why}; see muster jobs logs {}", run.id);
+                        format!("pre-deploy job {name} failed: {cause}; see muster jobs logs {}", run.id);
                     step.failed = Some((service.id.clone(), run.id.clone(), text));
                 }
                 None if !release.spec.depends_on.iter().any(|it| waiting(&it.service)) => {
@@ -171,21 +167,22 @@ impl<'a> JobWorld<'a> {
             }
         }
         let Some(first) = pending.values().next() else { return };
-        // Old code must not meet a half-migrated schema, and new code must not meet the old one: every update waits.
-        // Only what the jobs depend on goes ahead, and new services, which a job may need without saying so.
+        // Old code must not see a half-migrated schema, and new code must not see the old one, so every update waits.
+        // Only the jobs' dependencies go ahead, and new services, which a job may need without declaring it.
         for service in world.services.iter().filter(|it| waiting(&it.name)) {
             let name = service.name.as_str();
             let blocker = pending
                 .get(name)
                 .or_else(|| dependencies(world, name).into_iter().find_map(|it| pending.get(it)));
             let needed = || pending.keys().any(|it| dependencies(world, it).contains(name));
-            if let Some(what) = blocker.or_else(|| (service.current.is_some() && !needed()).then_some(first))
+            if let Some(description) =
+                blocker.or_else(|| (service.current.is_some() && !needed()).then_some(first))
             {
-                step.held.insert(service.id.clone(), what.clone());
+                step.held.insert(service.id.clone(), description.clone());
             }
         }
-        // A removed service gives way to a successor that goes ahead, or that one would never get its volume.
-        for service in world.services.iter().filter(|it| world.wanted(it).release.is_none()) {
+        // A removed service is not held if its successor goes ahead, or the successor would never get its volume.
+        for service in world.services.iter().filter(|it| world.desired(it).release.is_none()) {
             if crate::storage::successors(world, &service.id).any(|it| !step.held.contains_key(it)) {
                 step.held.remove(&service.id);
             }
@@ -196,7 +193,11 @@ impl<'a> JobWorld<'a> {
     fn is_required(&self, service: &Service, release: &Release, name: &str, job: &JobSpec) -> bool {
         let same = |it: &Release| {
             it.container_hash == release.container_hash
-                && it.spec.jobs.get(name).is_some_and(|was| was.pre_deploy && was.command == job.command)
+                && it
+                    .spec
+                    .jobs
+                    .get(name)
+                    .is_some_and(|previous| previous.pre_deploy && previous.command == job.command)
         };
         job.pre_deploy && !self.deployed.contains(&release.id) && !self.current(service).is_some_and(same)
     }
@@ -208,14 +209,14 @@ impl<'a> JobWorld<'a> {
                 let Some(schedule) = job.cron() else { continue };
                 let key = (service.id.clone(), name.clone());
                 obsolete.remove(&key);
-                schedule.next(self.now).into_iter().for_each(|at| step.look_at(at));
+                schedule.next(self.now).into_iter().for_each(|at| step.requeue_by(at));
                 let text =
                     [&job.schedule, &job.timezone].map(|it| it.as_deref().unwrap_or_default()).join(" ");
                 // A new or changed schedule counts from now.
                 if let Some((_, last)) = self.cursors.get(&key).filter(|(known, _)| *known == text) {
                     let Some(due) = schedule.due(*last, self.now) else { continue };
                     let outcome = self.skipped(service, (name, job), due, step);
-                    let outcome = outcome.map(|why| Outcome::new(Status::Skipped, why));
+                    let outcome = outcome.map(|cause| Outcome::new(Status::Skipped, cause));
                     step.changes.push(create(TaskKind::Cron, service, (name, job), None, outcome));
                 }
                 step.changes.push(JobChange::Checked(key.0, key.1, text));
@@ -256,26 +257,26 @@ impl<'a> JobWorld<'a> {
 
     /// Moves a queued run towards its start.
     fn advance(&self, run: &Task, step: &mut JobStep) -> Option<JobChange> {
-        let end = |status, why: &str| Some(JobChange::Finish(run.id.clone(), Outcome::new(status, why)));
+        let end = |status, cause: &str| Some(JobChange::Finish(run.id.clone(), Outcome::new(status, cause)));
         let service = self.world.service(&run.service);
         let release = service.and_then(|service| match &run.details.release_id {
-            Some(id) => self.world.wanted(service).release.filter(|it| it.id == *id),
+            Some(id) => self.world.desired(service).release.filter(|it| it.id == *id),
             None => self.current(service),
         });
         let Some((service, release)) = service.zip(release) else {
             return end(Status::Cancelled, "its release is no longer deployed");
         };
         if let Some(JobContainer { replica, .. }) = self.world.jobs.iter().find(|it| it.task_id == run.id) {
-            if let Some(host) = gone(self.hosts, replica) {
+            if let Some(host) = offline_host(self.hosts, replica) {
                 return end(Status::Failed, &format!("host {host} went offline before it started"));
             }
             let mut release = release.clone();
             release.spec.update.deadline_ms = None;
-            return match judge_prepared(replica, &release, self.now) {
+            return match evaluate_prepared(replica, &release, self.now) {
                 Verdict::Ready => Some(JobChange::Start(run.id.clone(), replica.id.clone())),
-                Verdict::Failed(why) => end(Status::Failed, &why),
-                Verdict::NotYet { look_at } => {
-                    step.look_at(look_at);
+                Verdict::Failed(cause) => end(Status::Failed, &cause),
+                Verdict::Pending { recheck_at: look_at } => {
+                    step.requeue_by(look_at);
                     None
                 }
             };
@@ -289,14 +290,14 @@ impl<'a> JobWorld<'a> {
         let placed = crate::place(self.world, service, &release, self.hosts, &[]);
         match placed.host {
             Some(host) => Some(JobChange::Place(run.id.clone(), host, Box::new(release))),
-            None if placed.soon => {
-                step.look_at(self.now.after(AWAITED));
+            None if placed.transient => {
+                step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
                 None
             }
             None if self.hosts.is_empty() => {
                 end(Status::Failed, "no host can run jobs; add a host or upgrade its agent")
             }
-            None => end(Status::Failed, &placed.why_not()),
+            None => end(Status::Failed, &placed.failure_reason()),
         }
     }
 }
@@ -317,11 +318,13 @@ fn create(
     JobChange::Create { kind, service: service.name.clone(), name: name.to_owned(), details, outcome }
 }
 
-/// A release without what only its replicas may have: published ports, domains and fixed addresses.
+/// Copies a release without the settings that only its replicas may have: published ports, domains and fixed addresses.
 fn for_job(release: &Release) -> Release {
     let mut release = release.clone();
     let spec = &mut release.spec;
-    (spec.ports, spec.domains, spec.placement.spread) = (Vec::new(), Vec::new(), None);
+    spec.ports = Vec::new();
+    spec.domains = Vec::new();
+    spec.placement.spread = None;
     spec.container.networks.iter_mut().for_each(|it| it.ipv4_address = None);
     if spec.scale != Scale::Global {
         spec.scale = Scale::Replicas { count: 1 };
@@ -330,27 +333,27 @@ fn for_job(release: &Release) -> Release {
 }
 
 /// The services that a service depends on, directly or not.
-fn dependencies<'a>(world: &'a ProjectWorld, name: &str) -> BTreeSet<&'a str> {
+fn dependencies<'a>(world: &'a ProjectSnapshot, name: &str) -> BTreeSet<&'a str> {
     let direct = |name: &str| {
-        let release = world.service(name).and_then(|it| world.wanted(it).release);
+        let release = world.service(name).and_then(|it| world.desired(it).release);
         release.into_iter().flat_map(|it| &it.spec.depends_on).map(|it| it.service.as_str())
     };
-    let (mut found, mut queue): (_, Vec<&str>) = (BTreeSet::new(), direct(name).collect());
+    let (mut visited, mut queue): (_, Vec<&str>) = (BTreeSet::new(), direct(name).collect());
     while let Some(next) = queue.pop() {
-        if found.insert(next) {
+        if visited.insert(next) {
             queue.extend(direct(next));
         }
     }
-    found
+    visited
 }
 
 /// [`crate::step`] for a project whose deployment waits for pre-deploy jobs, or fails with one.
-pub fn gated_step(world: &ProjectWorld, hosts: &[HostView], jobs: &JobStep, now: UnixMillis) -> Step {
+pub fn gated_step(world: &ProjectSnapshot, hosts: &[HostView], jobs: &JobStep, now: UnixMillis) -> Step {
     let mut step = Step::default();
-    if let Some((service_id, _, why)) = jobs.failed.clone() {
+    if let Some((service_id, _, cause)) = jobs.failed.clone() {
         let name = world.services.iter().find(|it| it.id == service_id).map_or("", |it| &it.name);
-        let reason = Some(format!("{name}: {why}"));
-        step.changes.push(Change::Item { service_id, outcome: ItemOutcome::Failed(why) });
+        let reason = Some(format!("{name}: {cause}"));
+        step.changes.push(Change::Item { service_id, outcome: ItemOutcome::Failed(cause) });
         step.changes.push(Change::Deployment { state: DeploymentState::RollingBack, reason });
     } else if jobs.held.is_empty() {
         step = crate::step(world, hosts, now);
@@ -364,6 +367,6 @@ pub fn gated_step(world: &ProjectWorld, hosts: &[HostView], jobs: &JobStep, now:
         step.changes.retain(|it| !matches!(it, Change::Deployment { state: DeploymentState::Done, .. }));
         step.waits.extend(jobs.held.clone());
     }
-    step.look_at = step.look_at.into_iter().chain(jobs.look_at).min();
+    step.requeue_at = step.requeue_at.into_iter().chain(jobs.requeue_at).min();
     step
 }

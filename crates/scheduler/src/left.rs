@@ -1,138 +1,147 @@
-//! Volumes that hosts have and the control plane does not know, as it was restored from a back-up that is older than they
-//! are. When a project that the back-up does not know is deployed again, a volume of its name begins with their data: it
-//! is taken over, and its service runs where it lies. Nobody guesses: while it is not clear whether there is one, which of
-//! several it is, or who else writes to it, no volume of that name is made.
+//! Leftover volumes: those that hosts have but the control plane does not know, because it was restored from an older
+//! backup. When such a project is deployed again, a leftover volume of the same name is adopted with its data, and its
+//! service runs on that host. Nothing is guessed: no volume of that name is created while it is unclear whether one
+//! exists, which of several to use, or what else writes to it.
 
 use std::collections::BTreeMap;
 
 use host_proto::desired::VolumeKind;
 use host_proto::id::HostId;
-use host_proto::message::LeftVolume;
-use model::hosting::{ProjectWorld, Release};
+use host_proto::message::OrphanedVolume;
+use model::hosting::{ProjectSnapshot, Release};
 use model::service::{MountSource, VolumeSpec};
 
 use crate::desired::volume_name;
 use crate::world::{HostView, Presence};
 
-/// What hosts have of a volume that is to be made.
+/// The result of looking for a leftover copy of a volume that is about to be created.
 #[derive(Debug, Clone)]
-pub enum Left<'a> {
-    /// Nothing: it begins empty.
-    Nothing,
-    /// It lies on a host, and is taken over.
-    There(&'a HostView, &'a LeftVolume),
-    /// It may not be made now.
-    Unclear(Unclear),
+pub enum Leftover<'a> {
+    /// There is none, so the volume starts empty.
+    Absent,
+    /// It exists on a host and is adopted.
+    Found(&'a HostView, &'a OrphanedVolume),
+    /// The volume cannot be created yet.
+    Blocked(VolumeBlocked),
 }
 
-/// Why a volume may not be made now.
+/// Why a volume cannot be created yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unclear {
-    /// In words.
-    pub why: String,
-    /// It becomes clear by itself.
-    pub soon: bool,
+pub struct VolumeBlocked {
+    pub reason: String,
+    /// Whether the condition resolves by itself.
+    pub transient: bool,
 }
 
-/// What hosts have of the volume of a project that the project has no place for. `hosts` are all that there are.
-pub fn left<'a>(world: &ProjectWorld, volume: &str, hosts: &'a [HostView]) -> Left<'a> {
-    let mut there = hosts.iter().flat_map(|view| of(world, volume, view).map(move |it| (view, it)));
-    let first = there.next();
-    if let (Some((view, one)), Some((next, other))) = (first, there.next()) {
-        let why = format!(
+/// Looks for a leftover copy of a volume that the project has not placed. `hosts` must contain all hosts.
+pub fn find_leftover<'a>(world: &ProjectSnapshot, volume: &str, hosts: &'a [HostView]) -> Leftover<'a> {
+    let mut candidates =
+        hosts.iter().flat_map(|view| leftovers_on(world, volume, view).map(move |it| (view, it)));
+    let first = candidates.next();
+    if let (Some((view, one)), Some((next, other))) = (first, candidates.next()) {
+        let reason = format!(
             "{} has the volume {} and {} has {}, both unknown to this server; remove the unwanted one \
              (docker volume rm) so that the other is adopted",
             view.host.name, one.name, next.host.name, other.name
         );
-        return Left::Unclear(Unclear { why, soon: false });
+        return Leftover::Blocked(VolumeBlocked { reason, transient: false });
     }
-    // Whoever has said nothing yet may have another one.
-    if let Some(unclear) = hosts.iter().find_map(|view| unheard(volume, view)) {
-        return Left::Unclear(unclear);
+    // A host that has not reported yet may have another copy.
+    if let Some(blocked) = hosts.iter().find_map(|view| awaiting_report(volume, view)) {
+        return Leftover::Blocked(blocked);
     }
-    let Some((view, one)) = first else { return Left::Nothing };
+    let Some((view, one)) = first else { return Leftover::Absent };
     if view.unknown == 0 {
-        return Left::There(view, one);
+        return Leftover::Found(view, one);
     }
     let (host, name) = (&view.host.name, &one.name);
-    let what = format!("{host} has the volume {name}, unknown to this server, and");
-    let why = match view.host.adopting {
+    let prefix = format!("{host} has the volume {name}, unknown to this server, and");
+    let reason = match view.host.adopting {
         true => format!(
-            "{what} unknown containers that may write to it; run muster hosts set {host} --adopting=false \
+            "{prefix} unknown containers that may write to it; run muster hosts set {host} --adopting=false \
              to remove them so that the volume can be adopted"
         ),
         false => {
-            format!("{what} containers that may write to it are being removed; try again shortly")
+            format!("{prefix} containers that may write to it are being removed; try again shortly")
         }
     };
-    Left::Unclear(Unclear { why, soon: !view.host.adopting })
+    Leftover::Blocked(VolumeBlocked { reason, transient: !view.host.adopting })
 }
 
-/// The volumes that a host has under the name of one that is to be made, and that were made for this host.
-fn of<'a>(world: &ProjectWorld, volume: &str, view: &'a HostView) -> impl Iterator<Item = &'a LeftVolume> {
+/// Returns a host's leftover volumes with this name that were created for this host.
+fn leftovers_on<'a>(
+    world: &ProjectSnapshot,
+    volume: &str,
+    view: &'a HostView,
+) -> impl Iterator<Item = &'a OrphanedVolume> {
     view.left_volumes.iter().flatten().filter(move |it| {
-        let is_it =
+        let matches_name =
             it.host_id.is_none() && it.name == volume_name(&world.project.name, volume, &it.volume_id);
-        is_it && world.volumes.iter().all(|place| place.id != it.volume_id)
+        matches_name && world.volumes.iter().all(|place| place.id != it.volume_id)
     })
 }
 
-/// The volume of that name that was made on a machine for another host, which nobody takes over.
-pub fn of_another<'a>(project: &str, volume: &str, left: &'a [LeftVolume]) -> Option<&'a LeftVolume> {
-    let mut others = left.iter().filter(|it| it.host_id.is_some());
+/// Finds a volume of this name that was created on the machine when it was a different host. It is never adopted.
+pub fn from_other_host<'a>(
+    project: &str,
+    volume: &str,
+    leftovers: &'a [OrphanedVolume],
+) -> Option<&'a OrphanedVolume> {
+    let mut others = leftovers.iter().filter(|it| it.host_id.is_some());
     others.find(|it| it.name == volume_name(project, volume, &it.volume_id))
 }
 
-/// A host that may have volumes that this server does not know has not said which it has.
-fn unheard(volume: &str, view: &HostView) -> Option<Unclear> {
+/// Blocks creation while a host that may have unknown volumes has not reported them.
+fn awaiting_report(volume: &str, view: &HostView) -> Option<VolumeBlocked> {
     let is_silent = view.left_volumes.is_none() || view.engine_down;
     if !(view.host.adopting && is_silent) {
         return None;
     }
     let name = &view.host.name;
-    let (state, soon) = match view.presence {
-        Presence::Gone => ("is offline", false),
+    let (state, transient) = match view.presence {
+        Presence::Offline => ("is offline", false),
         Presence::Awaited => ("has not connected yet", true),
         Presence::Online if view.engine_down => ("has no reachable container engine", false),
         Presence::Online => ("has not reported its volumes yet", true),
     };
-    let why = format!(
+    let reason = format!(
         "{name} {state}, and may have data in an unknown volume {volume}, because the server's data is \
          older than the state of {name}; wait for the host, or proceed without that data (muster hosts \
          set {name} --adopting=false)"
     );
-    Some(Unclear { why, soon })
+    Some(VolumeBlocked { reason, transient })
 }
 
-/// The volumes of a release that its project has no place for, as far as their data lies on a host and is theirs alone.
-pub fn made_by<'a>(world: &'a ProjectWorld, release: &'a Release) -> impl Iterator<Item = &'a str> {
+/// Returns a release's volumes that the project has not placed, limited to local directories that are not created per
+/// host.
+pub fn new_volumes<'a>(world: &'a ProjectSnapshot, release: &'a Release) -> impl Iterator<Item = &'a str> {
     release.spec.container.mounts.iter().filter_map(|mount| {
         let MountSource::Volume { volume, .. } = &mount.source else { return None };
-        let is_there = world.volumes.iter().any(|it| it.spec.name == *volume && !it.doomed);
+        let exists = world.volumes.iter().any(|it| it.spec.name == *volume && !it.pending_deletion);
         let kind = release.spec.shared.volume(volume).map(VolumeSpec::kind);
         let per_host = volume == model::service::bind::UPLOAD_VOLUME
             || release.spec.scale == model::service::Scale::Global;
-        (!is_there && !per_host && kind == Some(VolumeKind::Directory)).then_some(volume.as_str())
+        (!exists && !per_host && kind == Some(VolumeKind::Directory)).then_some(volume.as_str())
     })
 }
 
-/// On which hosts volumes of a release lie that are taken over; or why one of them may not be made now, so that the release
-/// can run nowhere.
-pub(crate) fn lying<'a>(
-    world: &'a ProjectWorld,
+/// Returns the hosts of the existing volumes that a release would adopt. Fails if one of its volumes cannot be created
+/// yet, in which case the release cannot run anywhere.
+pub(crate) fn existing_volume_hosts<'a>(
+    world: &'a ProjectSnapshot,
     release: &'a Release,
     hosts: &'a [HostView],
-) -> Result<BTreeMap<&'a str, &'a HostId>, Unclear> {
-    let mut lying = BTreeMap::new();
-    for volume in made_by(world, release) {
-        match left(world, volume, hosts) {
-            Left::Nothing => {
+) -> Result<BTreeMap<&'a str, &'a HostId>, VolumeBlocked> {
+    let mut locations = BTreeMap::new();
+    for volume in new_volumes(world, release) {
+        match find_leftover(world, volume, hosts) {
+            Leftover::Absent => {
                 let existing = crate::storage::existing(world, release, volume, hosts)?;
-                lying.extend(existing.map(|view| (volume, &view.host.id)));
+                locations.extend(existing.map(|view| (volume, &view.host.id)));
             }
-            Left::There(view, _) => drop(lying.insert(volume, &view.host.id)),
-            Left::Unclear(unclear) => return Err(unclear),
+            Leftover::Found(view, _) => drop(locations.insert(volume, &view.host.id)),
+            Leftover::Blocked(blocked) => return Err(blocked),
         }
     }
-    Ok(lying)
+    Ok(locations)
 }

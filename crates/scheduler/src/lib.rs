@@ -1,9 +1,9 @@
-//! Pure: where replicas run, how an update proceeds, and what each host should run. The control plane stores and sends
-//! what is decided here; a decision looks at what is stored and at what hosts said last, and at nothing else.
+//! Pure scheduling logic: where replicas run, how an update proceeds, and what each host should run. The control plane
+//! stores and sends these decisions. They depend only on stored state and on the hosts' latest reports.
 //!
-//! Reading order: [`world`] (what is looked at), [`place`] (where), [`left`] (whose data a
-//! new volume begins with), [`spread`] (evenly over what), [`judge`] (does a replica work), [`step`] (what happens
-//! next in a project), [`address`] (who gets which address), [`blocks`] (what is in the way of a network), [`desired`] (what a host is told), [`hash`].
+//! Reading order: `world` (inputs), `place` (host selection), `leftover` (existing data for new volumes), `spread`
+//! (spreading replicas), `readiness` (replica readiness), `step` (a project's next changes), `address` (address
+//! allocation), `blocks` (subnet conflicts), `desired` (a host's desired state), `hash`.
 
 pub mod access;
 pub mod address;
@@ -36,8 +36,8 @@ pub mod telemetry;
 pub mod words;
 pub mod world;
 
-pub use blocks::{Blocks, Taken};
+pub use blocks::{HostSubnets, OccupiedSubnet};
 pub use desired::{FileContent, HostWorld, desired_state};
-pub use place::{Placed, Refusal, place};
+pub use place::{PlacementResult, Refusal, place};
 pub use step::{Change, Step, step};
-pub use world::{Closed, Drained, HostView, Presence, Routes};
+pub use world::{Drained, HostView, IsolatedNetworks, Presence, Routes};

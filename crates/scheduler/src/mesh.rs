@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use host_proto::id::{HostId, NetworkId, ProjectId};
 use host_proto::mesh::{MAX_MTU, MIN_MTU, PORT};
-use model::hosting::{Address, MeshHost, ProjectWorld, Replica, Segment, Subnet};
+use model::hosting::{Address, MeshHost, ProjectSnapshot, Replica, Segment, Subnet};
 
-use crate::blocks::{Blocks, FleetSubnets};
+use crate::blocks::{FleetSubnets, HostSubnets};
 
 const MAX_ENDPOINTS: usize = 8;
 
-/// All hosts and networks, as far as the mesh is concerned.
+/// The mesh's view of all hosts and networks.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     members: BTreeMap<HostId, Member>,
@@ -77,22 +77,22 @@ impl Topology {
             hosts.iter().filter_map(|it| Some((it.host.id.clone(), Member::of(it)?))).collect();
         let mut segments: Vec<Segment> = hosts.into_iter().flat_map(|it| it.segments).collect();
         let ambiguous = ambiguous(&segments, mesh_range);
-        let mut blocks = Blocks::new(pool);
+        let mut blocks = HostSubnets::new(pool);
         let allocated =
-            segments.iter().flat_map(|it| it.alias.into_iter().chain([it.place.subnet])).collect();
+            segments.iter().flat_map(|it| it.alias.into_iter().chain([it.network.subnet])).collect();
         blocks.fleet =
             Arc::new(FleetSubnets { allocated, foreign, mesh_range: Some(mesh_range), routed: Vec::new() });
         // Projects that share a network on a host each have a segment for it, and all need the same alias.
-        let bridge = |it: &Segment| (it.place.host_id.clone(), it.place.subnet);
+        let bridge = |it: &Segment| (it.network.host_id.clone(), it.network.subnet);
         let mut aliases: BTreeMap<_, _> =
             segments.iter().filter_map(|it| Some((bridge(it), it.alias?))).collect();
         let fixed: BTreeSet<_> =
-            segments.iter().filter(|it| it.place.spec.subnet.is_some()).map(bridge).collect();
+            segments.iter().filter(|it| it.network.spec.subnet.is_some()).map(bridge).collect();
         let (mut new, mut routed) = (Vec::new(), BTreeMap::new());
         for segment in
-            segments.iter_mut().filter(|it| members.len() > 1 && members.contains_key(&it.place.host_id))
+            segments.iter_mut().filter(|it| members.len() > 1 && members.contains_key(&it.network.host_id))
         {
-            let (key, id, subnet) = (bridge(segment), segment.place.id.clone(), segment.place.subnet);
+            let (key, id, subnet) = (bridge(segment), segment.network.id.clone(), segment.network.subnet);
             let is_unique =
                 pool.contains(subnet.base) && !ambiguous.contains(&subnet) && !fixed.contains(&key);
             if !is_unique && !aliases.contains_key(&key) {
@@ -109,7 +109,7 @@ impl Topology {
         if members.len() > 1 {
             Arc::make_mut(&mut blocks.fleet).routed = routed.values().copied().chain([mesh_range]).collect();
         }
-        let segments = segments.into_iter().map(|it| (it.place.id.clone(), it)).collect();
+        let segments = segments.into_iter().map(|it| (it.network.id.clone(), it)).collect();
         (Self { members, segments, routed, subnets: blocks.fleet }, new)
     }
 
@@ -128,7 +128,7 @@ impl Topology {
         self.members.values().map(|it| it.mtu).min().unwrap_or(MAX_MTU)
     }
 
-    /// What new subnets must avoid.
+    /// Returns the subnets that new ones must avoid.
     pub fn subnets(&self) -> Arc<FleetSubnets> {
         self.subnets.clone()
     }
@@ -140,7 +140,7 @@ impl Topology {
 
     /// Whether a member's segment is not routed, although there are peers, because the pool is exhausted.
     pub fn lacks_alias(&self, segment: &NetworkId) -> bool {
-        let is_meshed = |it: &Segment| self.members.len() > 1 && self.is_member(&it.place.host_id);
+        let is_meshed = |it: &Segment| self.members.len() > 1 && self.is_member(&it.network.host_id);
         !self.routed.contains_key(segment) && self.segments.get(segment).is_some_and(is_meshed)
     }
 
@@ -161,7 +161,7 @@ impl Topology {
     }
 
     /// Whether this has all of a project's segments under their current names.
-    pub fn is_current(&self, project: &ProjectWorld) -> bool {
+    pub fn is_current(&self, project: &ProjectSnapshot) -> bool {
         project.networks.iter().all(|place| {
             self.segments.get(&place.id).is_some_and(|it| it.name == place.global_name(&project.project))
         })
@@ -170,16 +170,16 @@ impl Topology {
     /// The hosts that resolve a project's names through the mesh.
     pub fn hosts_sharing_with(&self, project: &ProjectId) -> BTreeSet<&HostId> {
         let hosts: BTreeSet<_> =
-            self.connected(|it| it.place.project_id == *project).map(|it| &it.place.host_id).collect();
+            self.connected(|it| it.network.project_id == *project).map(|it| &it.network.host_id).collect();
         if hosts.len() > 1 { hosts } else { BTreeSet::new() }
     }
 
     /// The projects whose names a host resolves.
     pub fn projects_sharing_with(&self, host: &HostId) -> BTreeSet<&ProjectId> {
-        self.connected(|it| it.place.host_id == *host).map(|it| &it.place.project_id).collect()
+        self.connected(|it| it.network.host_id == *host).map(|it| &it.network.project_id).collect()
     }
 
-    /// The routed segments that are in one network with a selected one.
+    /// Returns the routed segments that share a network with a selected one.
     fn connected(&self, select: impl Fn(&Segment) -> bool) -> impl Iterator<Item = &Segment> {
         let names: BTreeSet<_> = self.routes().filter(|(it, _)| select(it)).map(|(it, _)| &it.name).collect();
         self.routes().map(|(it, _)| it).filter(move |it| names.contains(&it.name))
@@ -192,7 +192,7 @@ impl Topology {
 
 /// The subnets that overlap one on another host, or the mesh range.
 fn ambiguous(segments: &[Segment], mesh_range: Subnet) -> BTreeSet<Subnet> {
-    let bridges = segments.iter().map(|it| (it.place.subnet, Some(&it.place.host_id)));
+    let bridges = segments.iter().map(|it| (it.network.subnet, Some(&it.network.host_id)));
     // In this order, a subnet comes right before those that it contains.
     let sorted: BTreeSet<_> = bridges.chain([(mesh_range, None)]).collect();
     let (mut found, mut outer) = (BTreeSet::new(), None::<Subnet>);

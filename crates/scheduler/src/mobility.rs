@@ -1,9 +1,10 @@
-//! Which replicas can move to another host, in what order a drain stops the others, and what fencing gives up.
+//! Decides which replicas can move to another host, the order in which a drain stops the others, and what fencing
+//! abandons.
 
 use std::fmt;
 
 use host_proto::id::HostId;
-use model::hosting::{Host, ProjectWorld, Replica, Service, VolumePlace};
+use model::hosting::{Host, ProjectSnapshot, Replica, Service, VolumePlacement};
 use model::service::{HostAccess, Restart, Scale, bind};
 
 use crate::{HostView, anonymous, place};
@@ -15,7 +16,7 @@ pub enum Pin {
     Global,
     /// The service names the host.
     Named,
-    /// It has data there: a description of the volume or path.
+    /// It has data on the host. Holds a description of the volume or path.
     Data(String),
     /// It runs to completion, and must not run twice.
     Job,
@@ -32,7 +33,7 @@ impl fmt::Display for Pin {
         f.write_str(match self {
             Self::Global => "it is a global service",
             Self::Named => "its placement names this host",
-            Self::Data(what) => return write!(f, "{what} is on this host"),
+            Self::Data(description) => return write!(f, "{description} is on this host"),
             Self::Job => "it runs to completion",
             Self::Namespace => "it shares a namespace with another service",
             Self::OldAgent => "the host's agent is too old to report its volumes",
@@ -42,7 +43,7 @@ impl fmt::Display for Pin {
 }
 
 /// What ties a replica to its `host`; `None` if it is stateless.
-pub fn pin(world: &ProjectWorld, replica: &Replica, host: &Host) -> Option<Pin> {
+pub fn pin(world: &ProjectSnapshot, replica: &Replica, host: &Host) -> Option<Pin> {
     let spec = &world.release_of(replica)?.spec;
     let service = world.service_of(replica)?;
     let claim = spec.claims().next().map(|(volume, path)| match path {
@@ -53,7 +54,7 @@ pub fn pin(world: &ProjectWorld, replica: &Replica, host: &Host) -> Option<Pin> 
     let data = claim
         .or_else(|| spec.needed_host_access().into_iter().find(is_path).map(|it| it.to_string()))
         .or_else(|| {
-            anonymous::home(world, service, replica.number).map(|_| "an anonymous volume".to_owned())
+            anonymous::volume_host(world, service, replica.number).map(|_| "an anonymous volume".to_owned())
         });
     let mut joined = world.releases.values().flat_map(|it| it.spec.container.engine.joined_services());
     let shares =
@@ -73,51 +74,51 @@ pub fn pin(world: &ProjectWorld, replica: &Replica, host: &Host) -> Option<Pin> 
 }
 
 /// Whether maintenance stops a replica. One with another restart policy would never start again.
-pub fn is_stoppable(world: &ProjectWorld, replica: &Replica) -> bool {
+pub fn is_stoppable(world: &ProjectSnapshot, replica: &Replica) -> bool {
     world
         .release_of(replica)
         .is_some_and(|it| matches!(it.spec.container.restart, Restart::Always | Restart::UnlessCompleted))
 }
 
-/// Whether it is a replica's turn to stop for maintenance: nothing on its host that depends on it still runs.
-pub(crate) fn stops_now(world: &ProjectWorld, service: &Service, replica: &Replica) -> bool {
+/// Whether a replica may stop for maintenance, because no running replica on its host depends on it.
+pub(crate) fn stops_now(world: &ProjectSnapshot, service: &Service, replica: &Replica) -> bool {
     let depends = |it: &Replica| {
         world.release_of(it).is_some_and(|it| it.spec.depends_on.iter().any(|on| on.service == service.name))
     };
-    let mut here =
+    let mut on_host =
         world.replicas.iter().filter(|it| it.host_id == replica.host_id && is_stoppable(world, it));
-    is_stoppable(world, replica) && !here.any(|it| depends(it) && it.state().is_active())
+    is_stoppable(world, replica) && !on_host.any(|it| depends(it) && it.state().is_active())
 }
 
-/// The replicas and volumes that a project gives up when an operator declares a host dead (R85). Without
-/// `empty_volumes`, only singletons that have no data.
+/// Returns the replicas and volumes that a project abandons when an operator declares a host dead (R85). Without
+/// `empty_volumes`, singletons without data are the only pinned replicas included.
 pub fn fenced<'a>(
-    world: &'a ProjectWorld,
+    world: &'a ProjectSnapshot,
     host: &Host,
     empty_volumes: bool,
-) -> (Vec<&'a Replica>, Vec<&'a VolumePlace>) {
-    let here = || world.replicas.iter().filter(|it| it.host_id == host.id);
-    let loses_data = here().any(|it| matches!(pin(world, it, host), Some(Pin::Data(_))));
-    let goes = |it: &&Replica| match pin(world, it, host) {
+) -> (Vec<&'a Replica>, Vec<&'a VolumePlacement>) {
+    let on_host = || world.replicas.iter().filter(|it| it.host_id == host.id);
+    let loses_data = on_host().any(|it| matches!(pin(world, it, host), Some(Pin::Data(_))));
+    let is_abandoned = |it: &&Replica| match pin(world, it, host) {
         None | Some(Pin::Singleton) => true,
         Some(Pin::Global | Pin::Named) => false,
         // A migration runs again only for a new, empty database.
         Some(Pin::Job) => empty_volumes && loses_data,
         Some(_) => empty_volumes,
     };
-    let (going, staying): (Vec<_>, Vec<_>) = here().partition(goes);
-    let used_by = |volume: &VolumePlace, replicas: &[&Replica]| {
+    let (abandoned, remaining): (Vec<_>, Vec<_>) = on_host().partition(is_abandoned);
+    let used_by = |volume: &VolumePlacement, replicas: &[&Replica]| {
         replicas.iter().any(|it| uses(world, it, &volume.spec.name))
     };
     let volumes = volumes_on(world, &host.id)
-        .filter(|it| empty_volumes && used_by(it, &going) && !used_by(it, &staying))
+        .filter(|it| empty_volumes && used_by(it, &abandoned) && !used_by(it, &remaining))
         .collect();
-    (going, volumes)
+    (abandoned, volumes)
 }
 
-/// Refuses a fence that would delete data, or give up a stranded replica that no other host can run.
+/// Refuses a fence that would delete data, or abandon a stranded replica that no other host can run.
 pub fn check_fence(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     host: &Host,
     empty_volumes: bool,
     hosts: &[HostView],
@@ -133,11 +134,16 @@ pub fn check_fence(
     let mut after = world.clone();
     after.replicas.retain(|it| !replicas.contains(&it));
     after.volumes.retain(|it| !volumes.contains(&it));
-    let stranded = replicas.iter().filter(|it| it.stays() && pin(world, it, host).is_some());
+    let stranded = replicas.iter().filter(|it| it.is_active() && pin(world, it, host).is_some());
     for (service, release) in stranded.filter_map(|it| world.service_of(it).zip(world.release_of(it))) {
         let placed = place(&after, service, release, hosts, &[]);
         if placed.host.is_none() {
-            return Err(format!("cannot move {}/{}: {}", world.project.name, service.name, placed.why_not()));
+            return Err(format!(
+                "cannot move {}/{}: {}",
+                world.project.name,
+                service.name,
+                placed.failure_reason()
+            ));
         }
     }
     Ok(())
@@ -148,11 +154,11 @@ pub(crate) fn has_old_agent(host: &Host) -> bool {
     host.facts.docker.as_ref().map_or(host.facts.wg.is_none(), |it| it.host_access.is_none())
 }
 
-fn volumes_on<'a>(world: &'a ProjectWorld, host: &HostId) -> impl Iterator<Item = &'a VolumePlace> {
+fn volumes_on<'a>(world: &'a ProjectSnapshot, host: &HostId) -> impl Iterator<Item = &'a VolumePlacement> {
     world.volumes.iter().filter(move |it| it.host_id == *host && it.spec.name != bind::UPLOAD_VOLUME)
 }
 
-pub(crate) fn uses(world: &ProjectWorld, replica: &Replica, volume: &str) -> bool {
+pub(crate) fn uses(world: &ProjectSnapshot, replica: &Replica, volume: &str) -> bool {
     let mounts = world.release_of(replica).is_some_and(|it| it.spec.shared.volume(volume).is_some());
     mounts
         || world

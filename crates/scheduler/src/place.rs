@@ -1,92 +1,77 @@
-//! Where a new replica goes: every host that cannot take it says why, the others are compared.
+//! Placement of new replicas: filters out ineligible hosts, recording a reason for each, and ranks the rest.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use host_proto::id::HostId;
-use model::hosting::{FileKind, Host, HostMode, ProjectWorld, Release, Service};
+use model::hosting::{FileKind, Host, HostMode, ProjectSnapshot, Release, Service};
 use model::service::{MountSource, Placement, Scale, VolumeOrigin, bind};
 use model::{Attributes, Selector};
 
-use crate::blocks::place_of;
+use crate::blocks::usable_network;
 use crate::left;
 use crate::mobility::has_old_agent;
 use crate::platform;
-use crate::room::{Room, room};
+use crate::room::{NetworkCapacity, remaining_capacity};
 use crate::spread;
 use crate::world::{HostView, Presence};
 
 /// Why a host cannot take a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refusal {
-    /// It is not connected.
+    /// The host is not connected.
     Offline,
-    /// The server started a moment ago, and it has not connected yet.
+    /// The server has just started, and the host has not connected yet.
     Awaited,
-    /// It gets nothing new.
+    /// The host accepts no new replicas.
     Cordoned,
-    /// The service names another host.
-    NotNamed {
-        /// Which.
-        wanted: String,
-    },
-    /// Its labels do not match.
-    Labels {
-        /// What is asked.
-        selector: String,
-    },
-    /// A volume of the service lives elsewhere.
+    /// The service is pinned to another host.
+    NotNamed { wanted: String },
+    /// The host's labels do not match the selector.
+    Labels { selector: String },
+    /// A volume of the service is on another host.
     VolumeElsewhere {
-        /// Which volume.
         volume: String,
-        /// Where.
+        /// The host that has the volume.
         host: String,
     },
-    /// Another service has the port there.
+    /// Another service publishes the port on this host.
     PortTaken {
         /// The port, as `8080/tcp`.
         port: String,
-        /// Whose it is.
+        /// The service that publishes it.
         by: String,
     },
-    /// Something that is not ours listens there.
+    /// A process outside Muster listens on the port.
     PortForeign {
         /// The port, as `8080/tcp`.
         port: String,
     },
     /// The host does not allow that path.
-    PathNotAllowed {
-        /// Which.
-        path: String,
-    },
-    /// Less memory than is to be reserved.
+    PathNotAllowed { path: String },
+    /// The host has less memory than the service reserves.
     Memory {
-        /// What is asked, in bytes.
-        asked: u64,
-        /// What it has in all, in bytes.
-        has: u64,
+        /// The reservation, in bytes.
+        requested: u64,
+        /// The host's total memory, in bytes.
+        total: u64,
     },
     /// The service needs host access, which the host does not permit.
     NoHostAccess,
     /// Its agent lacks a feature that the service needs.
     AgentOutdated,
     /// The service joins a namespace of one that runs elsewhere.
-    PeerElsewhere {
-        /// Which.
-        service: String,
-    },
-    /// A network cannot have the subnet or address that the service asks for.
+    PeerElsewhere { service: String },
+    /// A network cannot have the subnet or address that the service requests.
     Network {
-        /// Which.
         network: String,
         /// The cause and the fix.
-        why: String,
+        reason: String,
     },
-    /// A network of the service has no address left there.
+    /// A network of the service has no free address on this host.
     NetworkFull {
-        /// Which network.
         network: String,
-        /// How many containers it holds.
+        /// Maximum number of containers on the network.
         capacity: usize,
     },
     /// Its CPU cannot run the image.
@@ -94,14 +79,13 @@ pub enum Refusal {
         /// The image's platform.
         needed: String,
     },
-    /// No engine answers there.
+    /// The host's container engine is unreachable.
     NoEngine,
-    /// A network of the service has no addresses there, and there are none left.
-    NoBlock {
-        /// Which network.
+    /// A network of the service has no subnet on this host, and none is free.
+    NoSubnet {
         network: String,
-        /// In what, and what has them.
-        why: String,
+        /// The exhausted range, and what overlaps it.
+        reason: String,
     },
 }
 
@@ -123,18 +107,18 @@ impl fmt::Display for Refusal {
             Self::PathNotAllowed { path } => {
                 write!(f, "does not allow the path {path} (muster hosts set NAME --allow-path {path})")
             }
-            Self::Memory { asked, has } => {
-                write!(f, "has {} MiB of memory, but reservations need {} MiB", has >> 20, asked >> 20)
+            Self::Memory { requested, total: has } => {
+                write!(f, "has {} MiB of memory, but reservations need {} MiB", has >> 20, requested >> 20)
             }
-            Self::NoBlock { network, why } => {
-                write!(f, "has no free subnet for the network {network} {why}")
+            Self::NoSubnet { network, reason } => {
+                write!(f, "has no free subnet for the network {network} {reason}")
             }
             Self::NoHostAccess => f.write_str(
                 "does not permit host access (run on that host: sudo muster agent host-access allow)",
             ),
             Self::AgentOutdated => f.write_str("runs an agent that is too old for this service (upgrade it)"),
             Self::PeerElsewhere { service } => write!(f, "does not run {service}, whose namespace it joins"),
-            Self::Network { network, why } => write!(f, "cannot provide network {network}: {why}"),
+            Self::Network { network, reason } => write!(f, "cannot provide network {network}: {reason}"),
             Self::NetworkFull { network, capacity } => write!(
                 f,
                 "has room for only {capacity} containers on network {network}, including one during a start-first update \
@@ -149,118 +133,130 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Where a replica goes, or why nowhere.
+/// The result of placing a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Placed {
-    /// The host; none when every one refuses.
+pub struct PlacementResult {
+    /// The chosen host; `None` if no host is eligible.
     pub host: Option<HostId>,
-    /// What each of the others said, by name.
+    /// The reason why each ineligible host was rejected, by host name.
     pub refusals: BTreeMap<String, Refusal>,
-    /// Whether it is one that the project is on already: hosts that it is not on could not have been chosen.
-    pub at_home: bool,
-    /// Why it can run on no host at all now, whatever each of them could take.
-    pub nowhere: Option<String>,
-    /// Why not becomes another thing by itself, and soon.
-    pub soon: bool,
+    /// Whether the project's current hosts suffice, so that no other host could have been chosen.
+    pub fits_current_hosts: bool,
+    /// A reason that prevents placement on any host, regardless of eligibility.
+    pub blocked_by: Option<String>,
+    /// Whether the failure is expected to resolve by itself soon.
+    pub transient: bool,
 }
 
-impl Placed {
-    const fn nowhere(why: String) -> Self {
-        Self { host: None, refusals: BTreeMap::new(), at_home: true, nowhere: Some(why), soon: false }
+impl PlacementResult {
+    const fn blocked(reason: String) -> Self {
+        Self {
+            host: None,
+            refusals: BTreeMap::new(),
+            fits_current_hosts: true,
+            blocked_by: Some(reason),
+            transient: false,
+        }
     }
 
-    /// In one sentence, when there is no host.
-    pub fn why_not(&self) -> String {
-        if let Some(why) = &self.nowhere {
-            return why.clone();
+    /// Explains in one sentence why there is no host.
+    pub fn failure_reason(&self) -> String {
+        if let Some(reason) = &self.blocked_by {
+            return reason.clone();
         }
         if self.refusals.is_empty() {
             return "no hosts yet; add one with muster hosts add".to_owned();
         }
-        let each: Vec<String> = self.refusals.iter().map(|(name, why)| format!("{name} {why}")).collect();
+        let each: Vec<String> =
+            self.refusals.iter().map(|(name, reason)| format!("{name} {reason}")).collect();
         format!("no eligible host: {}", each.join("; "))
     }
 }
 
-/// Chooses the host of a new replica of a release. Hosts that have something of the project come first, which keeps
-/// its traffic local; then those with fewer replicas of the service, then with fewer in all. A service
-/// that asks to be [spread] looks at that before anything else. `coming`: where others of it go that were decided just now.
+/// Chooses the host for a new replica of a release. It prefers hosts that the project already uses, to keep traffic
+/// local, then those with fewer replicas of the service, then those with fewer replicas overall. A requested spread
+/// takes precedence over all of these. `pending` lists the hosts of replicas that were placed earlier in the same step.
 pub fn place(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     hosts: &[HostView],
-    coming: &[HostId],
-) -> Placed {
-    if let Some(lacks) = lacks(release) {
-        return Placed::nowhere(lacks);
+    pending: &[HostId],
+) -> PlacementResult {
+    if let Some(missing) = undefined_reference(release) {
+        return PlacementResult::blocked(missing);
     }
-    let lying = match left::lying(world, release, hosts) {
-        Ok(lying) => lying,
-        Err(unclear) => {
-            return Placed { at_home: false, soon: unclear.soon, ..Placed::nowhere(unclear.why) };
+    let volume_hosts = match left::existing_volume_hosts(world, release, hosts) {
+        Ok(volume_hosts) => volume_hosts,
+        Err(blocked) => {
+            return PlacementResult {
+                fits_current_hosts: false,
+                transient: blocked.transient,
+                ..PlacementResult::blocked(blocked.reason)
+            };
         }
     };
     let mut refusals = BTreeMap::new();
-    let mut can = Vec::new();
+    let mut eligible_hosts = Vec::new();
     let is_within = |view: &&HostView| is_in_scope(&release.spec.placement, &view.host);
     if !release.spec.placement.scope.is_empty() && !hosts.iter().any(|view| is_within(&view)) {
         let sets: Vec<_> = release.spec.placement.scope.iter().map(ToString::to_string).collect();
-        let why = format!("no eligible host has the labels of its scope ({})", sets.join(" or "));
-        return Placed { at_home: false, ..Placed::nowhere(why) };
+        let reason = format!("no eligible host has the labels of its scope ({})", sets.join(" or "));
+        return PlacementResult { fits_current_hosts: false, ..PlacementResult::blocked(reason) };
     }
     for view in hosts.iter().filter(is_within) {
         let full = || {
-            let Room { network, capacity, free } = room(world, service, release, view)?;
-            let taken = coming.iter().filter(|it| **it == view.host.id).count();
+            let NetworkCapacity { network, capacity, free } =
+                remaining_capacity(world, service, release, view)?;
+            let taken = pending.iter().filter(|it| **it == view.host.id).count();
             (taken >= free).then_some(Refusal::NetworkFull { network, capacity })
         };
-        match refusal(world, service, release, view, (hosts, &lying)).or_else(full) {
+        match refusal(world, service, release, view, (hosts, &volume_hosts)).or_else(full) {
             Some(refusal) => drop(refusals.insert(view.host.name.clone(), refusal)),
-            None => can.push(view),
+            None => eligible_hosts.push(view),
         }
     }
-    // Any host may have what a volume begins with.
-    let anywhere = left::made_by(world, release).next().is_some()
+    // Any host may have existing data for a new volume.
+    let needs_all_hosts = left::new_volumes(world, release).next().is_some()
         || release.spec.scale == Scale::Global
         || hosts.iter().all(|view| missing_networks(world, &release.spec.shared.networks, view) > 0);
-    let at_home = home_hosts(world);
-    let here = spread::counted(world, service, release, hosts, coming);
+    let project_hosts = hosts_in_use(world);
+    let spread_counts = spread::count_replicas(world, service, release, hosts, pending);
     // An image from a registry may or may not exist for other platforms.
-    let proven = platform::proven(world, release, hosts);
+    let proven = platform::proven_platform(world, release, hosts);
     let is_unproven =
         |view: &HostView| proven.as_ref().is_some_and(|it| !platform::is_native(&view.host, it));
-    let chosen = can.into_iter().min_by_key(|view| {
+    let chosen = eligible_hosts.into_iter().min_by_key(|view| {
         let same =
-            world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id && it.stays()).count();
-        let away = !at_home.contains(&view.host.id);
+            world.replicas_of(&service.id).filter(|it| it.host_id == view.host.id && it.is_active()).count();
+        let is_new_host = !project_hosts.contains(&view.host.id);
         (
-            !(here.is_none() && crate::storage::has_host_paths(world, release, &view.host.id)),
-            view.mesh_failed && (away || here.is_some()),
-            here.as_ref().map(|it| it.rank(view)),
+            !(spread_counts.is_none() && crate::storage::has_host_paths(world, release, &view.host.id)),
+            view.mesh_failed && (is_new_host || spread_counts.is_some()),
+            spread_counts.as_ref().map(|it| it.rank(view)),
             is_unproven(view),
             missing_networks(world, &release.spec.shared.networks, view),
-            away,
+            is_new_host,
             unfit_for_project(world, view),
             same,
             view.replicas,
             view.host.id.clone(),
         )
     });
-    Placed {
-        // What is spread goes to hosts that the project is not on yet.
-        at_home: here.is_none()
-            && !anywhere
-            && chosen.is_some_and(|view| at_home.contains(&view.host.id) && !is_unproven(view)),
+    PlacementResult {
+        // A spread service may go to hosts that the project does not use yet.
+        fits_current_hosts: spread_counts.is_none()
+            && !needs_all_hosts
+            && chosen.is_some_and(|view| project_hosts.contains(&view.host.id) && !is_unproven(view)),
         host: chosen.map(|view| view.host.id.clone()),
-        soon: chosen.is_none() && refusals.values().any(|it| *it == Refusal::Awaited),
+        transient: chosen.is_none() && refusals.values().any(|it| *it == Refusal::Awaited),
         refusals,
-        nowhere: None,
+        blocked_by: None,
     }
 }
 
-/// The hosts that keep a project together. What global services put on every host does not count.
-fn home_hosts(world: &ProjectWorld) -> std::collections::BTreeSet<&HostId> {
+/// Returns the hosts that a project uses, ignoring what global services put on every host.
+fn hosts_in_use(world: &ProjectSnapshot) -> std::collections::BTreeSet<&HostId> {
     let is_global = |release: &Release| release.spec.scale == Scale::Global;
     let any_global = world.releases.values().any(is_global);
     let replicas = world.replicas.iter().filter(|it| !world.release_of(it).is_some_and(is_global));
@@ -271,8 +267,9 @@ fn home_hosts(world: &ProjectWorld) -> std::collections::BTreeSet<&HostId> {
     replicas.map(|it| &it.host_id).chain(volumes.map(|it| &it.host_id)).collect()
 }
 
-/// How much a host lacks for the project's other services. Starting there would split the project over two hosts.
-fn unfit_for_project(world: &ProjectWorld, view: &HostView) -> (bool, usize) {
+/// Ranks how unsuitable a host is for the project's other services. Starting there would split the project over two
+/// hosts.
+fn unfit_for_project(world: &ProjectSnapshot, view: &HostView) -> (bool, usize) {
     let unmet = world.releases.values().any(|release| {
         crate::requirements::unmet(world, release, view).is_some()
             || platform::missing(world, release, view, &[]).is_some()
@@ -282,7 +279,7 @@ fn unfit_for_project(world: &ProjectWorld, view: &HostView) -> (bool, usize) {
 
 /// How many of these networks are external and not on a host.
 fn missing_networks(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     networks: &[model::service::NetworkSpec],
     view: &HostView,
 ) -> usize {
@@ -290,7 +287,7 @@ fn missing_networks(
     external
         .filter(|it| {
             !view.blocks.shared.contains_key(&it.global_name(&world.project.name))
-                && place_of(world, view, &it.name).is_none()
+                && usable_network(world, view, &it.name).is_none()
         })
         .count()
 }
@@ -312,13 +309,18 @@ pub fn admits(placement: &Placement, host: &Host) -> bool {
 }
 
 /// Whether a host can take a replica of a release now.
-pub(crate) fn eligible(world: &ProjectWorld, service: &Service, release: &Release, view: &HostView) -> bool {
+pub(crate) fn eligible(
+    world: &ProjectSnapshot,
+    service: &Service,
+    release: &Release,
+    view: &HostView,
+) -> bool {
     place(world, service, release, std::slice::from_ref(view), &[]).host.is_some()
 }
 
-/// What a release names and does not say what it is, so that none of its replicas can be made: one that is made without
-/// its volume writes its data where it is lost, and one in another network is open to whom it should not be.
-pub fn lacks(release: &Release) -> Option<String> {
+/// Describes a resource that a release references but does not define, so that no replica can be created. Without its
+/// volume a replica would lose its data, and on another network it would be exposed.
+pub fn undefined_reference(release: &Release) -> Option<String> {
     let container = &release.spec.container;
     let file = || {
         let named = container.mounts.iter().filter_map(|mount| match &mount.source {
@@ -329,18 +331,19 @@ pub fn lacks(release: &Release) -> Option<String> {
         let mut missing = named.filter(|(kind, name)| !release.files.contains_key(&(*kind, (*name).clone())));
         missing.next().map(|(kind, name)| format!("{} {name}", kind.as_str()))
     };
-    let what = release.spec.shared.lacks(container).or_else(file)?;
-    let which = if release.number == 0 { "it".to_owned() } else { format!("its release {}", release.number) };
-    Some(format!("{which} references the undefined {what}; deploy files that define it"))
+    let reference = release.spec.shared.first_missing(container).or_else(file)?;
+    let subject =
+        if release.number == 0 { "it".to_owned() } else { format!("its release {}", release.number) };
+    Some(format!("{subject} references the undefined {reference}; deploy files that define it"))
 }
 
-/// Why a host cannot take a replica of a release; `None`: it can.
+/// Returns why a host cannot take a replica of a release, or `None` if it can.
 fn refusal(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     view: &HostView,
-    others: Others<'_>,
+    others: FleetContext<'_>,
 ) -> Option<Refusal> {
     let host = &view.host;
     let placement = &release.spec.placement;
@@ -354,7 +357,7 @@ fn refusal(
         Presence::Online if view.failed_over => return Some(Refusal::Awaited),
         Presence::Online => {}
         Presence::Awaited => return Some(Refusal::Awaited),
-        Presence::Gone => return Some(Refusal::Offline),
+        Presence::Offline => return Some(Refusal::Offline),
     }
     if host.mode != HostMode::Normal {
         return Some(Refusal::Cordoned);
@@ -368,8 +371,10 @@ fn refusal(
     if let Some(selector) = placement.selector.as_ref().filter(|text| !selects(text, host)) {
         return Some(Refusal::Labels { selector: selector.clone() });
     }
-    if let Some(asked) = placement.reserve.memory_bytes.filter(|asked| *asked > host.facts.memory_bytes) {
-        return Some(Refusal::Memory { asked, has: host.facts.memory_bytes });
+    if let Some(requested) =
+        placement.reserve.memory_bytes.filter(|requested| *requested > host.facts.memory_bytes)
+    {
+        return Some(Refusal::Memory { requested, total: host.facts.memory_bytes });
     }
     crate::requirements::unmet(world, release, view)
         .or_else(|| {
@@ -380,11 +385,11 @@ fn refusal(
         .or_else(|| networks(world, release, view))
 }
 
-fn networks(world: &ProjectWorld, release: &Release, view: &HostView) -> Option<Refusal> {
+fn networks(world: &ProjectSnapshot, release: &Release, view: &HostView) -> Option<Refusal> {
     let networks = &release.spec.shared.networks;
-    let first = networks.iter().find(|it| place_of(world, view, &it.name).is_none())?;
+    let first = networks.iter().find(|it| usable_network(world, view, &it.name).is_none())?;
     let full = view.blocks.next().is_none();
-    full.then(|| Refusal::NoBlock { network: first.name.clone(), why: view.blocks.why_none() })
+    full.then(|| Refusal::NoSubnet { network: first.name.clone(), reason: view.blocks.exhaustion_reason() })
 }
 
 fn selects(text: &str, host: &Host) -> bool {
@@ -392,23 +397,23 @@ fn selects(text: &str, host: &Host) -> bool {
         .is_ok_and(|selector| selector.matches_labelled(&Attributes::default(), &host.labels))
 }
 
-/// All hosts, and on which of them volumes lie that have no place.
-type Others<'a> = (&'a [HostView], &'a BTreeMap<&'a str, &'a HostId>);
+/// All hosts, and the hosts of existing volumes that are not placed yet.
+type FleetContext<'a> = (&'a [HostView], &'a BTreeMap<&'a str, &'a HostId>);
 
 fn mounts(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     view: &HostView,
-    (hosts, lying): Others<'_>,
+    (hosts, volume_hosts): FleetContext<'_>,
 ) -> Option<Refusal> {
     for volume in release.spec.volumes() {
-        let here = world
+        let local_volume = world
             .volumes
             .iter()
-            .find(|it| it.spec.name == volume && !it.doomed && it.host_id == view.host.id);
+            .find(|it| it.spec.name == volume && !it.pending_deletion && it.host_id == view.host.id);
         // An existing volume keeps its options, whatever the release says.
-        if let Some(host_proto::desired::VolumeKind::HostPath(path)) = here.map(|it| it.spec.kind())
+        if let Some(host_proto::desired::VolumeKind::HostPath(path)) = local_volume.map(|it| it.spec.kind())
             && !release.spec.host_access
             && !allows(&view.host.allowed_paths, path)
         {
@@ -416,7 +421,7 @@ fn mounts(
         }
     }
     for (volume, path) in release.spec.claims() {
-        let places = || world.volumes.iter().filter(|it| it.spec.name == volume && !it.doomed);
+        let places = || world.volumes.iter().filter(|it| it.spec.name == volume && !it.pending_deletion);
         let external = places().any(|it| matches!(it.spec.engine_name, Some((VolumeOrigin::External, _))));
         if external && release.spec.placement.host.is_some() {
             continue;
@@ -431,8 +436,8 @@ fn mounts(
             })
         };
         let place = claimed(true).or_else(|| claimed(false)).or_else(|| places().find(|_| path.is_empty()));
-        let lies_on = place.map(|it| &it.host_id).or_else(|| lying.get(volume).copied());
-        if let Some(id) = lies_on.filter(|id| **id != view.host.id) {
+        let volume_host = place.map(|it| &it.host_id).or_else(|| volume_hosts.get(volume).copied());
+        if let Some(id) = volume_host.filter(|id| **id != view.host.id) {
             let name = hosts.iter().find(|other| other.host.id == *id);
             let host = name.map_or_else(|| id.to_string(), |it| it.host.name.clone());
             return Some(Refusal::VolumeElsewhere { volume: volume.to_owned(), host });
@@ -449,29 +454,29 @@ pub fn allows(allowed: &[String], path: &str) -> bool {
     })
 }
 
-fn ports(world: &ProjectWorld, service: &Service, release: &Release, view: &HostView) -> Option<Refusal> {
-    // Ports that this service already has there are its own, even if they look foreign from outside.
-    let here =
-        |other: &Service| world.replicas_of(&other.id).any(|it| it.host_id == view.host.id && it.stays());
+fn ports(world: &ProjectSnapshot, service: &Service, release: &Release, view: &HostView) -> Option<Refusal> {
+    // Ports that this service already publishes on the host are its own, even if the host reports them as foreign.
+    let runs_on_host =
+        |other: &Service| world.replicas_of(&other.id).any(|it| it.host_id == view.host.id && it.is_active());
     for port in &release.spec.ports {
         let key = (port.host, port.protocol.into());
         let text = format!("{}/{}", port.host, port.protocol);
         if let Some(by) = view.ports.get(&key) {
             return Some(Refusal::PortTaken { port: text, by: by.clone() });
         }
-        let mut ours = false;
-        for other in world.services.iter().filter(|other| here(other)) {
+        let mut is_own_port = false;
+        for other in world.services.iter().filter(|other| runs_on_host(other)) {
             let current = other.current.as_ref().and_then(|id| world.releases.get(id));
-            let has = |it: &Release| it.spec.ports.iter().any(|its| its.collides(port));
-            let wanted = world.wanted(other).release;
+            let has = |it: &Release| it.spec.ports.iter().any(|own| own.collides(port));
+            let wanted = world.desired(other).release;
             let takes = current.is_some_and(has) || wanted.is_some_and(has);
             if takes && other.id != service.id && wanted.is_some_and(has) {
                 let by = format!("{}/{}", world.project.name, other.name);
                 return Some(Refusal::PortTaken { port: text, by });
             }
-            ours |= takes;
+            is_own_port |= takes;
         }
-        if !ours && view.foreign_ports.contains(&port.host) {
+        if !is_own_port && view.foreign_ports.contains(&port.host) {
             return Some(Refusal::PortForeign { port: text });
         }
     }
@@ -479,7 +484,7 @@ fn ports(world: &ProjectWorld, service: &Service, release: &Release, view: &Host
 }
 
 /// Whether a service is leaving a mesh member. It must stay in the mesh to reach its peers and to be reached.
-fn is_relocating(world: &ProjectWorld, service: &Service, hosts: &[HostView]) -> bool {
+fn is_relocating(world: &ProjectSnapshot, service: &Service, hosts: &[HostView]) -> bool {
     let mut sources =
         hosts.iter().filter(|it| (it.failed_over || it.host.mode.is_draining()) && !has_old_agent(&it.host));
     sources.any(|view| world.replicas_of(&service.id).any(|it| it.host_id == view.host.id))
@@ -490,7 +495,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_is_allowed_with_what_lies_below_it_and_not_with_what_only_begins_like_it() {
+    fn allows_subpaths_but_not_string_prefixes() {
         let allowed = ["/srv/data".to_owned(), "/mnt/".to_owned()];
         for path in ["/srv/data", "/srv/data/a", "/mnt/a"] {
             assert!(allows(&allowed, path), "{path}");

@@ -1,16 +1,16 @@
 //! Which hosts can run an image, by CPU architecture.
 
-use model::hosting::{Host, ProjectWorld, Release};
+use model::hosting::{Host, ProjectSnapshot, Release};
 use model::service::{BUILT_IN_REGISTRY, ContainerSpec, ImageRef};
 
 use crate::world::HostView;
 
 /// A host's platform as Docker names it, such as `linux/arm64`; `None` if it has not reported one.
-pub fn of_host(host: &Host) -> Option<String> {
+pub fn host_platform(host: &Host) -> Option<String> {
     (!host.facts.arch.is_empty()).then(|| format!("linux/{}", normalized(&host.facts.arch)))
 }
 
-/// Whether a host runs images of a platform without emulation. What is unknown counts as a match.
+/// Whether a host runs images of a platform without emulation. An unknown architecture counts as a match.
 pub fn is_native(host: &Host, platform: &str) -> bool {
     match (normalized(&host.facts.arch), architecture(platform).as_str()) {
         ("", _) | (_, "") | ("amd64", "386") | ("arm64", "arm") => true,
@@ -46,21 +46,27 @@ fn normalized(architecture: &str) -> &str {
     }
 }
 
-/// The platform of a host on which this release's image has served, unless it is known to have several.
-pub(crate) fn proven(world: &ProjectWorld, release: &Release, hosts: &[HostView]) -> Option<String> {
+/// Returns the platform of a host on which this release's image has served, unless the image is known to be
+/// multi-platform.
+pub(crate) fn proven_platform(
+    world: &ProjectSnapshot,
+    release: &Release,
+    hosts: &[HostView],
+) -> Option<String> {
     let container = &release.spec.container;
     let same_image = |it: &Release| {
         it.spec.container.images().eq([&container.image]) && container.platform_images.is_empty()
     };
     let mut started = world
         .replicas_of(&release.service_id)
-        .filter(|it| !it.is_coming() && world.release_of(it).is_some_and(same_image));
-    started.find_map(|replica| of_host(&hosts.iter().find(|view| view.host.id == replica.host_id)?.host))
+        .filter(|it| !it.is_pending() && world.release_of(it).is_some_and(same_image));
+    started
+        .find_map(|replica| host_platform(&hosts.iter().find(|view| view.host.id == replica.host_id)?.host))
 }
 
 /// The platform that a release needs and a host lacks. A host that the service names or already runs on may emulate it.
 pub(crate) fn missing(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     release: &Release,
     view: &HostView,
     hosts: &[HostView],
@@ -74,12 +80,15 @@ pub(crate) fn missing(
     }
     // A build has one platform.
     let is_built = container.image.to_string().starts_with(BUILT_IN_REGISTRY);
-    let needed =
-        container.engine.platform.clone().or_else(|| is_built.then(|| proven(world, release, hosts))?)?;
+    let needed = container
+        .engine
+        .platform
+        .clone()
+        .or_else(|| is_built.then(|| proven_platform(world, release, hosts))?)?;
     let same_platform = |it: &Release| it.spec.container.engine.platform == container.engine.platform;
     let emulates = release.spec.placement.host.is_some()
         || world.replicas_of(&release.service_id).any(|it| {
-            it.host_id == view.host.id && !it.is_coming() && world.release_of(it).is_some_and(same_platform)
+            it.host_id == view.host.id && !it.is_pending() && world.release_of(it).is_some_and(same_platform)
         });
     (!emulates && !is_native(&view.host, &needed)).then_some(needed)
 }

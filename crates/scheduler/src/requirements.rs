@@ -1,14 +1,14 @@
 //! Placement checks for host access, agent capabilities, shared namespaces and fixed addresses.
 
-use model::hosting::{ProjectWorld, Release};
+use model::hosting::{ProjectSnapshot, Release};
 use model::service::{HostAccess, MountSource, NetworkSpec, ServiceSpec};
 
-use crate::blocks::known_place;
+use crate::blocks::existing_network;
 use crate::place::{Refusal, allows};
 use crate::world::HostView;
 
 /// The first requirement of a release that a host does not meet.
-pub(crate) fn unmet(world: &ProjectWorld, release: &Release, view: &HostView) -> Option<Refusal> {
+pub(crate) fn unmet(world: &ProjectSnapshot, release: &Release, view: &HostView) -> Option<Refusal> {
     let spec = &release.spec;
     let permits = view.host.facts.docker.as_ref().and_then(|it| it.host_access);
     let unroutable = !spec.domains.is_empty() && !view.host.facts.ingress;
@@ -29,14 +29,14 @@ pub(crate) fn unmet(world: &ProjectWorld, release: &Release, view: &HostView) ->
     }
     for service in spec.container.engine.joined_services().filter_map(|name| world.service(name)) {
         let hosts: Vec<_> =
-            world.replicas_of(&service.id).filter(|it| it.stays()).map(|it| &it.host_id).collect();
+            world.replicas_of(&service.id).filter(|it| it.is_active()).map(|it| &it.host_id).collect();
         if !hosts.is_empty() && !hosts.contains(&&view.host.id) {
             return Some(Refusal::PeerElsewhere { service: service.name.clone() });
         }
     }
     spec.shared.networks.iter().find_map(|network| {
-        let why = network_conflict(world, spec, network, view)?;
-        Some(Refusal::Network { network: network.name.clone(), why })
+        let reason = network_conflict(world, spec, network, view)?;
+        Some(Refusal::Network { network: network.name.clone(), reason })
     })
 }
 
@@ -56,13 +56,13 @@ fn needs_newer_agent(spec: &ServiceSpec, view: &HostView) -> bool {
 }
 
 fn network_conflict(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     spec: &ServiceSpec,
     network: &NetworkSpec,
     view: &HostView,
 ) -> Option<String> {
     const RENAME: &str = "a network cannot change in place, so give it another key under networks:";
-    let own = known_place(world, &view.host.id, &network.name).map(|it| it.subnet);
+    let own = existing_network(world, &view.host.id, &network.name).map(|it| it.subnet);
     let shared = view.blocks.shared.get(&network.global_name(&world.project.name)).copied();
     if network.external && own.zip(shared).is_some_and(|(own, shared)| own != shared) {
         return Some(format!("it already exists separately from the shared network of that name; {RENAME}"));
@@ -84,7 +84,7 @@ fn network_conflict(
     let others = world
         .services
         .iter()
-        .filter_map(|it| world.wanted(it).release)
+        .filter_map(|it| world.desired(it).release)
         .flat_map(|it| &it.spec.container.networks);
     let mut others = others.filter(|it| it.network == network.name).filter_map(|it| it.ipv4_address);
     if own.is_none()

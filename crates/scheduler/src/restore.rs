@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use host_proto::desired::VolumeKind;
 use host_proto::id::{HostId, ReplicaId, VolumeId};
 use model::UnixMillis;
-use model::hosting::{ProjectWorld, Release, Replica, Service, VolumePlace};
+use model::hosting::{ProjectSnapshot, Release, Replica, Service, VolumePlacement};
 use model::service::{HostAccess, Scale, VolumeOrigin, VolumeSpec, bind};
 
 use crate::desired::{engine_volume_name, volume_name};
@@ -22,17 +22,17 @@ pub const REPLACED: &str = "replaced:";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Switch {
     /// The new and the old volumes, renamed.
-    pub volumes: Vec<VolumePlace>,
+    pub volumes: Vec<VolumePlacement>,
     /// Replicas to stop and remove.
     pub remove: Vec<ReplicaId>,
-    /// Replicas on offline hosts, which are given up.
+    /// Replicas on offline hosts, which are abandoned.
     pub forget: Vec<ReplicaId>,
     /// The services that restart.
     pub services: BTreeSet<String>,
 }
 
-/// A volume's name without the prefix of a restore.
-pub fn plain_name(name: &str) -> &str {
+/// Returns a volume's name without its restore prefix.
+pub fn base_name(name: &str) -> &str {
     name.strip_prefix(RESTORING).or_else(|| name.strip_prefix(REPLACED)).unwrap_or(name)
 }
 
@@ -41,14 +41,17 @@ fn is_anonymous(name: &str) -> bool {
 }
 
 /// The replicas that mount a volume.
-pub fn users<'a>(world: &'a ProjectWorld, volume: &'a VolumePlace) -> impl Iterator<Item = &'a Replica> {
+pub fn users<'a>(
+    world: &'a ProjectSnapshot,
+    volume: &'a VolumePlacement,
+) -> impl Iterator<Item = &'a Replica> {
     world.replicas.iter().filter(|it| it.host_id == volume.host_id && uses(world, it, &volume.spec.name))
 }
 
-/// The services that are meant to mount a volume, whether or not they have a replica.
-pub fn services_of<'a>(world: &'a ProjectWorld, name: &str) -> Vec<(&'a Service, &'a Release)> {
+/// Returns the services whose desired release mounts a volume, whether or not they have a replica.
+pub fn services_of<'a>(world: &'a ProjectSnapshot, name: &str) -> Vec<(&'a Service, &'a Release)> {
     let owner = name.split_once(":/").and_then(|(replica, _)| replica.rsplit_once('-')).map(|it| it.0);
-    let wanted = world.services.iter().filter_map(|it| Some((it, world.wanted(it).release?)));
+    let wanted = world.services.iter().filter_map(|it| Some((it, world.desired(it).release?)));
     wanted
         .filter(|(it, release)| owner == Some(&it.name) || release.spec.shared.volume(name).is_some())
         .collect()
@@ -56,35 +59,43 @@ pub fn services_of<'a>(world: &'a ProjectWorld, name: &str) -> Vec<(&'a Service,
 
 /// The new, empty volume that a backup of `name` is restored into.
 pub fn staged(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     name: &str,
     id: VolumeId,
     host_id: HostId,
     now: UnixMillis,
-) -> VolumePlace {
+) -> VolumePlacement {
     let engine_name = match is_anonymous(name) {
-        // Agents pass only a name like the engine's own on to the next replica.
+        // Agents pass a volume on to the next replica only if its name looks like one that the engine generated.
         true => crate::hash::spec_hash(id.as_str(), []),
         false => volume_name(&world.project.name, name, &id),
     };
     let engine_name = Some((VolumeOrigin::Named, engine_name));
     let spec = VolumeSpec { name: format!("{RESTORING}{name}"), engine_name, ..VolumeSpec::default() };
-    VolumePlace { id, project_id: world.project.id.clone(), host_id, spec, doomed: false, created_at: now }
+    VolumePlacement {
+        id,
+        project_id: world.project.id.clone(),
+        host_id,
+        spec,
+        pending_deletion: false,
+        created_at: now,
+    }
 }
 
 /// Plans the switch to `staged` volumes on `target`. With `empty_volumes`, services that move leave other data behind.
 pub fn switch(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     hosts: &[HostView],
     target: &HostView,
-    staged: &[VolumePlace],
+    staged: &[VolumePlacement],
     empty_volumes: bool,
 ) -> Result<Switch, String> {
-    let is_gone = |id: &HostId| hosts.iter().any(|it| it.host.id == *id && it.presence == Presence::Gone);
+    let is_offline =
+        |id: &HostId| hosts.iter().any(|it| it.host.id == *id && it.presence == Presence::Offline);
     let (mut switch, mut old) = (Switch::default(), Vec::new());
     for new in staged {
-        let name = plain_name(&new.spec.name);
-        let replaced = replaced(world, name, &target.host.id, is_gone)?;
+        let name = base_name(&new.spec.name);
+        let replaced = replaced(world, name, &target.host.id, is_offline)?;
         switch.volumes.push(promoted(world, new, replaced));
         switch.services.extend(services_of(world, name).into_iter().map(|(it, _)| it.name.clone()));
         old.extend(replaced);
@@ -96,7 +107,7 @@ pub fn switch(
         if replica.host_id != target.host.id {
             leave_behind(world, replica, empty_volumes, &mut old)?;
         }
-        let list = if is_gone(&replica.host_id) { &mut switch.forget } else { &mut switch.remove };
+        let list = if is_offline(&replica.host_id) { &mut switch.forget } else { &mut switch.remove };
         list.push(replica.id.clone());
     }
     switch.volumes.extend(old.into_iter().map(|it| retired(world, it)));
@@ -105,10 +116,10 @@ pub fn switch(
     after.volumes.extend(switch.volumes.iter().cloned());
     after.replicas.retain(|it| it.host_id == target.host.id || !replicas.contains(&it));
     for service in world.services.iter().filter(|it| switch.services.contains(&it.name)) {
-        let Some(release) = world.wanted(service).release else { continue };
+        let Some(release) = world.desired(service).release else { continue };
         let placed = place(&after, service, release, std::slice::from_ref(target), &[]);
         if placed.host.is_none() {
-            return Err(format!("cannot run {} there: {}", service.name, placed.why_not()));
+            return Err(format!("cannot run {} there: {}", service.name, placed.failure_reason()));
         }
     }
     Ok(switch)
@@ -116,22 +127,23 @@ pub fn switch(
 
 /// The copy of a volume that a restore on `target` replaces.
 fn replaced<'a>(
-    world: &'a ProjectWorld,
+    world: &'a ProjectSnapshot,
     name: &str,
     target: &HostId,
-    is_gone: impl Fn(&HostId) -> bool,
-) -> Result<Option<&'a VolumePlace>, String> {
+    is_offline: impl Fn(&HostId) -> bool,
+) -> Result<Option<&'a VolumePlacement>, String> {
     let services = services_of(world, name);
-    let mut copies: Vec<_> = world.volumes.iter().filter(|it| it.spec.name == name && !it.doomed).collect();
+    let mut copies: Vec<_> =
+        world.volumes.iter().filter(|it| it.spec.name == name && !it.pending_deletion).collect();
     if copies.is_empty() && services.is_empty() {
         return Err(format!("project {} has no volume {name}; deploy it first", world.project.name));
     }
-    let here = copies.iter().copied().find(|it| it.host_id == *target);
-    if here.is_some() || services.iter().any(|(_, it)| it.spec.scale == Scale::Global) {
-        return Ok(here);
+    let local = copies.iter().copied().find(|it| it.host_id == *target);
+    if local.is_some() || services.iter().any(|(_, it)| it.spec.scale == Scale::Global) {
+        return Ok(local);
     }
     if copies.len() > 1 {
-        copies.retain(|it| is_gone(&it.host_id));
+        copies.retain(|it| is_offline(&it.host_id));
         if copies.len() != 1 {
             return Err(format!("several hosts have a volume {name}; restore on one of them"));
         }
@@ -139,16 +151,16 @@ fn replaced<'a>(
     Ok(copies.pop())
 }
 
-/// Adds the other volumes of a replica that moves to `old`, unless that would silently drop data.
+/// Adds the other volumes of a moving replica to `old`, unless that would silently drop data.
 fn leave_behind<'a>(
-    world: &'a ProjectWorld,
+    world: &'a ProjectSnapshot,
     replica: &Replica,
     empty_volumes: bool,
-    old: &mut Vec<&'a VolumePlace>,
+    old: &mut Vec<&'a VolumePlacement>,
 ) -> Result<(), String> {
     let service = world.service_of(replica).map_or("", |it| &it.name);
-    let here = world.volumes.iter().filter(|it| it.host_id == replica.host_id && !it.doomed);
-    for other in here.filter(|it| it.spec.name != bind::UPLOAD_VOLUME && uses(world, replica, &it.spec.name))
+    let local = world.volumes.iter().filter(|it| it.host_id == replica.host_id && !it.pending_deletion);
+    for other in local.filter(|it| it.spec.name != bind::UPLOAD_VOLUME && uses(world, replica, &it.spec.name))
     {
         if old.contains(&other) {
             continue;
@@ -170,8 +182,12 @@ fn leave_behind<'a>(
     }
 }
 
-fn promoted(world: &ProjectWorld, staged: &VolumePlace, replaced: Option<&VolumePlace>) -> VolumePlace {
-    let name = plain_name(&staged.spec.name);
+fn promoted(
+    world: &ProjectSnapshot,
+    staged: &VolumePlacement,
+    replaced: Option<&VolumePlacement>,
+) -> VolumePlacement {
+    let name = base_name(&staged.spec.name);
     let claims = services_of(world, name).into_iter().flat_map(|(service, release)| {
         release
             .spec
@@ -185,10 +201,10 @@ fn promoted(world: &ProjectWorld, staged: &VolumePlace, replaced: Option<&Volume
         claims: replaced.map_or_else(|| claims.collect(), |it| it.spec.claims.clone()),
         ..VolumeSpec::default()
     };
-    VolumePlace { spec, ..staged.clone() }
+    VolumePlacement { spec, ..staged.clone() }
 }
 
-fn retired(world: &ProjectWorld, volume: &VolumePlace) -> VolumePlace {
+fn retired(world: &ProjectSnapshot, volume: &VolumePlacement) -> VolumePlacement {
     let mut retired = volume.clone();
     retired.spec.engine_name.get_or_insert_with(|| (VolumeOrigin::Named, engine_volume_name(world, volume)));
     retired.spec.name.insert_str(0, REPLACED);

@@ -1,21 +1,21 @@
-//! How large a replica is in what its host is told: a state is one message, which has a limit.
+//! Estimates a replica's size in its host's desired state, which must fit in one message.
 
 use host_proto::id::{NetworkId, ReplicaId};
 use host_proto::limits::MAX_MESSAGE;
 use model::UnixMillis;
-use model::hosting::{Address, Host, Phase, ProjectWorld, Release, Replica, Service};
+use model::hosting::{Address, Host, Phase, ProjectSnapshot, Release, Replica, Service};
 
-use crate::desired::bytes_of;
+use crate::desired::serialized_size;
 
-/// The largest state that a deployment may lead to, in bytes: an eighth of a message is left for names and ports, for
-/// replicas that are replaced, and for what hosts add later.
-pub const MOST: usize = MAX_MESSAGE - MAX_MESSAGE / 8;
+/// Maximum state size that a deployment may produce, in bytes. An eighth of a message is reserved for DNS names and
+/// ports, for replicas being replaced, and for what hosts add later.
+pub const MAX_STATE_BYTES: usize = MAX_MESSAGE - MAX_MESSAGE / 8;
 
-/// For names, ports and the words around them.
-const BESIDE: usize = 1024;
+/// Per-replica allowance for DNS names, ports and JSON syntax.
+const OVERHEAD_BYTES: usize = 1024;
 
-/// About how many bytes one replica of a release takes in the state of a host.
-pub fn replica_bytes(project: &ProjectWorld, service: &Service, release: &Release, host: &Host) -> usize {
+/// Estimates the size in bytes of one replica of a release in a host's desired state.
+pub fn replica_bytes(project: &ProjectSnapshot, service: &Service, release: &Release, host: &Host) -> usize {
     let address =
         || Address { network_id: NetworkId::generate(0, [0; 10]), ip: std::net::Ipv4Addr::BROADCAST };
     let replica = Replica {
@@ -31,5 +31,5 @@ pub fn replica_bytes(project: &ProjectWorld, service: &Service, release: &Releas
         report: None,
         reported_since: None,
     };
-    bytes_of(project, service, release, &replica, host) + BESIDE
+    serialized_size(project, service, release, &replica, host) + OVERHEAD_BYTES
 }

@@ -7,13 +7,13 @@ use std::net::Ipv4Addr;
 use host_proto::desired::ServiceAddress;
 use host_proto::id::HostId;
 use model::UnixMillis;
-use model::hosting::{Address, NetworkPlace, ProjectWorld, Release, Replica, Subnet};
+use model::hosting::{Address, NetworkPlacement, ProjectSnapshot, Release, Replica, Subnet};
 use model::service::Order;
 use model::service::project::StableAddresses;
 
-use crate::desired::names::found;
+use crate::desired::names::dns_targets;
 
-/// The most addresses of a service on one network. Higher replica numbers share them.
+/// Maximum number of stable addresses per service and network. Higher replica numbers share them.
 const SLOTS: u32 = 16;
 
 fn slot(replica: &Replica) -> u32 {
@@ -30,29 +30,30 @@ fn is_translated(release: &Release, network: &str) -> bool {
 }
 
 /// The service and slot of each replica that needs a stable address on a network.
-fn needed<'a>(world: &'a ProjectWorld, place: &NetworkPlace) -> BTreeSet<(&'a str, u32)> {
+fn needed<'a>(world: &'a ProjectSnapshot, place: &NetworkPlacement) -> BTreeSet<(&'a str, u32)> {
     let need = |replica: &'a Replica| {
         world.release_of(replica).filter(|it| is_translated(it, &place.spec.name))?;
         Some((world.service_of(replica)?.name.as_str(), slot(replica)))
     };
-    world.replicas.iter().filter(|it| it.stays()).filter_map(need).collect()
+    world.replicas.iter().filter(|it| it.is_active()).filter_map(need).collect()
 }
 
-/// Whether [`assign`] may have something to change, given the addresses that the project itself uses.
-pub fn is_due(world: &ProjectWorld, place: &NetworkPlace, used: &BTreeSet<Ipv4Addr>) -> bool {
+/// Whether `assign` may change anything, given the addresses that the project itself uses.
+pub fn is_due(world: &ProjectSnapshot, place: &NetworkPlacement, used: &BTreeSet<Ipv4Addr>) -> bool {
     let stable = &place.spec.stable;
     stable.ips().any(|ip| used.contains(&ip))
         || needed(world, place).iter().any(|(service, slot)| stable.get(service, *slot).is_none())
 }
 
-/// The stable addresses that a network should have. `used` are those of containers and of other projects.
+/// Returns the stable addresses that a network should have. `used` holds the addresses of containers and of other
+/// projects.
 ///
-/// They take at most half of the subnet, from the top of the part that Docker does not assign, and give way to a
-/// container that needs one. A removed service keeps its addresses until they run out, so that an old client does not
+/// Stable addresses take at most half of the subnet, from the top of the part that Docker does not assign, and yield to
+/// a container that needs one. A removed service keeps its addresses until they run out, so that an old client does not
 /// reach another service.
 pub fn assign(
-    world: &ProjectWorld,
-    place: &NetworkPlace,
+    world: &ProjectSnapshot,
+    place: &NetworkPlacement,
     used: &BTreeSet<Ipv4Addr>,
     now: UnixMillis,
 ) -> StableAddresses {
@@ -64,8 +65,8 @@ pub fn assign(
             continue;
         }
         let free = |stable: &StableAddresses| {
-            let ours: BTreeSet<Ipv4Addr> = stable.ips().chain([place.gateway()]).collect();
-            candidates(place.subnet).find(|ip| !used.contains(ip) && !ours.contains(ip))
+            let assigned: BTreeSet<Ipv4Addr> = stable.ips().chain([place.gateway()]).collect();
+            candidates(place.subnet).find(|ip| !used.contains(ip) && !assigned.contains(ip))
         };
         let ip = free(&stable).or_else(|| {
             stable.services.retain(|name, _| needed.iter().any(|(service, _)| service == name));
@@ -79,14 +80,14 @@ pub fn assign(
 }
 
 fn candidates(subnet: Subnet) -> impl Iterator<Item = Ipv4Addr> {
-    let end = subnet.for_others().map_or(0, Subnet::first);
+    let end = subnet.dynamic_range().map_or(0, Subnet::first);
     let half = usize::try_from(subnet.size() / 2).unwrap_or(usize::MAX);
     (subnet.first().saturating_add(2)..end).rev().take(half).map(Ipv4Addr::from)
 }
 
-/// Whether a container of another service may hold the own address of one of this service's replicas, because it was
-/// created before its network had stable addresses.
-pub fn may_be_held_directly(world: &ProjectWorld, release: &Release) -> bool {
+/// Whether a container of another service may have cached the direct address of one of this service's replicas, because
+/// it was created before its network had stable addresses.
+pub fn may_be_held_directly(world: &ProjectSnapshot, release: &Release) -> bool {
     let predates = |replica: &Replica, address: &Address| {
         let place = world.networks.iter().find(|it| it.id == address.network_id);
         place.is_some_and(|it| {
@@ -94,28 +95,30 @@ pub fn may_be_held_directly(world: &ProjectWorld, release: &Release) -> bool {
                 && it.spec.stable.since_ms.is_none_or(|since| replica.created_at.0 < since)
         })
     };
-    let others = world.replicas.iter().filter(|it| it.service_id != release.service_id && it.stays());
-    others.filter(|it| !world.is_completed(it)).any(|it| it.addresses.iter().any(|at| predates(it, at)))
+    let others = world.replicas.iter().filter(|it| it.service_id != release.service_id && it.is_active());
+    others
+        .filter(|it| !world.is_completed(it))
+        .any(|it| it.addresses.iter().any(|address| predates(it, address)))
 }
 
-/// Adds a project's stable addresses on a host. `reach` gives the address at which the host reaches a replica.
+/// Adds a project's stable addresses on a host. `resolve` returns the address at which the host reaches a replica.
 pub(crate) fn add(
-    project: &ProjectWorld,
+    project: &ProjectSnapshot,
     host: &HostId,
     replicas: &[&Replica],
-    reach: impl Fn(&Address) -> Option<Ipv4Addr>,
+    resolve: impl Fn(&Address) -> Option<Ipv4Addr>,
     addresses: &mut Vec<ServiceAddress>,
 ) {
     let names: BTreeMap<_, _> = project.networks.iter().map(|it| (&it.id, &it.spec.name)).collect();
     for place in project.networks.iter().filter(|it| it.host_id == *host) {
         let ip_of = |replica: &&Replica| {
-            let is_here = |it: &&Address| names.get(&it.network_id) == Some(&&place.spec.name);
-            reach(replica.addresses.iter().find(is_here)?)
+            let is_on_network = |it: &&Address| names.get(&it.network_id) == Some(&&place.spec.name);
+            resolve(replica.addresses.iter().find(is_on_network)?)
         };
         for service in &project.services {
             let Some(slots) = place.spec.stable.services.get(&service.name) else { continue };
             let all: Vec<_> = replicas.iter().copied().filter(|it| it.service_id == service.id).collect();
-            let answering = found(&all);
+            let answering = dns_targets(&all);
             for (number, ip) in slots {
                 let own: Vec<_> = all.iter().copied().filter(|it| slot(it) == *number).collect();
                 let mut backends: Vec<_> =

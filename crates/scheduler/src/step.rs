@@ -1,6 +1,6 @@
-//! What happens next in a project: replicas are added where some are missing, those that work take the place of those
-//! that they replace, one at a time, and a deployment comes to its end or goes back. It looks at everything anew each
-//! time and remembers nothing, so a server that starts again goes on where the last one was.
+//! Computes a project's next changes: adds missing replicas, replaces old ones with ready ones one at a time, and
+//! completes or rolls back the deployment. It is stateless and derives everything from its inputs, so a restarted
+//! server continues where it left off.
 
 mod advance;
 mod probation;
@@ -14,128 +14,109 @@ use std::time::Duration;
 use host_proto::id::{HostId, NetworkId, ReleaseId, ReplicaId, ServiceId};
 use model::UnixMillis;
 use model::hosting::{
-    DeploymentState, ItemOutcome, NetworkPlace, Phase, ProjectWorld, Release, Replica, Service, Wanted,
+    DeploymentState, DesiredReplicas, ItemOutcome, NetworkPlacement, Phase, ProjectSnapshot, Release,
+    Replica, Service,
 };
 use model::service::{ANY_HOST, Order, Scale, VolumeSpec};
 
 use crate::adoption;
 use crate::anonymous;
-use crate::blocks::{can_move, lost};
+use crate::blocks::{can_move, subnet_conflict};
 use crate::global::{Slots, slots};
-use crate::place::{Placed, matches_placement, place};
-use crate::world::{HostView, Presence, gone};
+use crate::place::{PlacementResult, matches_placement, place};
+use crate::world::{HostView, Presence, offline_host};
 
-/// Names and ports lead elsewhere for so long before a replica is stopped: the time that an answer of DNS may be kept.
-pub const DRAIN: Duration = Duration::from_secs(2);
-/// A host that does not say that they do is not waited for any longer than this.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(10);
-/// Hosts that may be on their way back are looked for so often.
-const AWAITED: Duration = Duration::from_secs(1);
+/// Delay between removing a replica from DNS and routes and stopping it. It equals the DNS TTL.
+pub const DRAIN_DELAY: Duration = Duration::from_secs(2);
+/// Maximum wait for a host to confirm that a replica is drained.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Polling interval for hosts that may be reconnecting.
+const RECONNECT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Something that is to be done, in this order, all of it or nothing.
+/// A change to a project. A step's changes are applied atomically and in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// A new replica; its identifier and its addresses are the caller's to give.
+    /// Creates a replica. The caller allocates its ID and addresses.
     Add {
-        /// Of which service.
         service_id: ServiceId,
-        /// In which release.
         release_id: ReleaseId,
-        /// Its number.
         number: u32,
-        /// Where.
         host_id: HostId,
-        /// How it begins: at once, or by preparing for the place of another.
+        /// The initial phase: starting immediately, or preparing to replace another replica.
         phase: Phase,
     },
-    /// A replica goes on to another phase.
-    Phase {
-        /// Which.
-        replica_id: ReplicaId,
-        /// To which.
-        phase: Phase,
-    },
-    /// A replica is what another release wants as well.
+    /// Moves a replica to another phase.
+    Phase { replica_id: ReplicaId, phase: Phase },
+    /// Reassigns a replica to another release with an identical container.
     Adopt {
-        /// Which.
         replica_id: ReplicaId,
-        /// Whose it is from now on.
+        /// The replica's new release.
         release_id: ReleaseId,
     },
-    /// A release is pinned to the image that its first replica runs.
+    /// Pins a release to the image that its first replica runs.
     PinImage {
-        /// Which.
         release_id: ReleaseId,
         /// The key in its `image_pins`.
         scope: String,
         /// The digest or image id.
         digest: String,
     },
-    /// An anonymous volume is recorded.
+    /// Records an anonymous volume.
     RecordVolume {
-        /// Where it is.
         host_id: HostId,
-        /// Its names.
+        /// The volume's project and engine names.
         spec: VolumeSpec,
     },
-    /// An adoption is over.
+    /// Ends an adoption.
     EndAdoption {
-        /// If not, the project forgets the volumes and directories that it was to take over.
+        /// If false, the project drops the volumes and directories that it was adopting.
         succeeded: bool,
     },
-    /// A replica is gone.
+    /// Deletes the record of a removed replica.
     Forget(ReplicaId),
-    /// A network cannot be where it should, and gets another place when something is to stand in it again.
-    Leave {
-        /// Which.
+    /// Releases a network's unusable subnet. It gets a new one when a replica next needs it.
+    ReleaseSubnet {
         network_id: NetworkId,
-        /// Why, for people.
-        why: String,
+        /// Human-readable cause.
+        reason: String,
     },
-    /// A service of the deployment is where it should be, or cannot get there.
-    Item {
-        /// Which.
-        service_id: ServiceId,
-        /// How it stands.
-        outcome: ItemOutcome,
-    },
-    /// A service's canary advances.
+    /// Records that a service in the deployment has finished or failed.
+    Item { service_id: ServiceId, outcome: ItemOutcome },
+    /// Advances a service's canary.
     Canary {
-        /// Which service.
         service_id: ServiceId,
         /// All its stages.
         stages: Vec<model::service::canary::Stage>,
     },
-    /// The deployment goes on to another state. With [`DeploymentState::Done`] the releases that it led to become the
-    /// current ones.
+    /// Moves the deployment to another state. With `DeploymentState::Done`, its target releases become the current
+    /// ones.
     Deployment {
-        /// To which.
         state: DeploymentState,
-        /// Why, when it goes back.
+        /// The cause of a rollback.
         reason: Option<String>,
     },
 }
 
-/// What happens next.
+/// The result of one scheduling step.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Step {
-    /// What is to be done.
+    /// The changes to apply.
     pub changes: Vec<Change>,
-    /// What each service waits for, for people.
+    /// Human-readable description of what each service is waiting for.
     pub waits: BTreeMap<ServiceId, String>,
-    /// When to look again, if nothing happens before.
-    pub look_at: Option<UnixMillis>,
-    /// A host was sought for a replica, and none that the project is on already can take it: what is decided holds only
-    /// if all hosts were looked at.
-    pub looks_further: bool,
-    /// A replica that is wanted has no host: another look is due when hosts change, which is nothing that the project's own
-    /// hosts say.
+    /// When to reconcile again, unless an event occurs earlier.
+    pub requeue_at: Option<UnixMillis>,
+    /// None of the project's current hosts can take a new replica, so the decision is valid only if all hosts were
+    /// considered.
+    pub needs_all_hosts: bool,
+    /// A desired replica has no host. The project must be reconciled again when any host changes, which its own hosts
+    /// do not report.
     pub unplaced: bool,
 }
 
 impl Step {
-    fn look_at(&mut self, when: UnixMillis) {
-        self.look_at = Some(self.look_at.map_or(when, |known| known.min(when)));
+    fn requeue_by(&mut self, when: UnixMillis) {
+        self.requeue_at = Some(self.requeue_at.map_or(when, |current| current.min(when)));
     }
 
     fn phase(&mut self, replica: &Replica, phase: Phase) {
@@ -149,25 +130,26 @@ impl Step {
         }
     }
 
-    fn wait(&mut self, service: &Service, what: impl Into<String>) {
-        self.waits.entry(service.id.clone()).or_insert_with(|| what.into());
+    fn wait(&mut self, service: &Service, description: impl Into<String>) {
+        self.waits.entry(service.id.clone()).or_insert_with(|| description.into());
     }
 }
 
-/// Decides what happens next in a project. `hosts` are at least those that it is on; when that is not enough the step
-/// [says so](Step::looks_further).
-pub fn step(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) -> Step {
+/// Computes a project's next changes. `hosts` must include the hosts that it uses; if those are not enough, the step
+/// sets `Step::needs_all_hosts`.
+pub fn step(world: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Step {
     let mut step = Step::default();
     let mut failed = settle::failures(world, hosts, now);
     for service in &world.services {
-        let wanted = world.wanted(service);
+        let wanted = world.desired(service);
         let slots = wanted.release.map(|it| slots(world, service, it, hosts)).unwrap_or_default();
         if wanted.release.is_some_and(|it| it.spec.scale == Scale::Global) {
             // Any host that joins or changes may need a replica.
-            (step.looks_further, step.unplaced) = (true, true);
+            step.needs_all_hosts = true;
+            step.unplaced = true;
         }
-        let look = Look { world, hosts, now, service, wanted, slots };
-        look.advance(&mut step, &mut failed);
+        let context = ServiceContext { world, hosts, now, service, wanted, slots };
+        context.advance(&mut step, &mut failed);
     }
     settle::deployment(world, hosts, &failed, now, &mut step);
     step.end_if_stalled(world, hosts, now);
@@ -176,8 +158,8 @@ pub fn step(world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) -> Step {
     step
 }
 
-/// What replicas report that must outlive them: their exact image and their anonymous volumes.
-fn observations(world: &ProjectWorld) -> Vec<Change> {
+/// Records reported facts that must outlive a replica: its exact image and its anonymous volumes.
+fn observations(world: &ProjectSnapshot) -> Vec<Change> {
     let mut changes = Vec::new();
     for service in &world.services {
         for replica in world.replicas_of(&service.id) {
@@ -201,33 +183,33 @@ fn observations(world: &ProjectWorld) -> Vec<Change> {
     changes
 }
 
-/// Why services of the deployment cannot get where they should.
+/// Failure reasons of the deployment's services.
 pub(crate) type Failures = BTreeMap<ServiceId, String>;
 
-/// One service, and all that is looked at to decide about it.
-struct Look<'a> {
-    world: &'a ProjectWorld,
+/// The inputs for deciding about one service.
+struct ServiceContext<'a> {
+    world: &'a ProjectSnapshot,
     hosts: &'a [HostView],
     now: UnixMillis,
     service: &'a Service,
-    wanted: Wanted<'a>,
+    wanted: DesiredReplicas<'a>,
     slots: Slots,
 }
 
-impl Look<'_> {
-    /// Whether a replica is what is wanted.
+impl ServiceContext<'_> {
+    /// Whether a replica runs the desired release and is not being evicted.
     fn is_current(&self, replica: &Replica) -> bool {
         self.runs_wanted(replica) && self.eviction(replica).is_none()
     }
 
-    /// Whether a replica runs the wanted container, on whichever host.
+    /// Whether a replica runs the desired container, on any host.
     fn runs_wanted(&self, replica: &Replica) -> bool {
         let hash = |release: &Release| release.container_hash.clone();
-        let (is, wanted) = (self.world.release_of(replica).map(hash), self.wanted.release.map(hash));
-        is.is_some() && is == wanted
+        let (actual, wanted) = (self.world.release_of(replica).map(hash), self.wanted.release.map(hash));
+        actual.is_some() && actual == wanted
     }
 
-    /// Whether the number of a replica is one that the service should have.
+    /// Whether a replica's number is one that the service should have.
     fn has_slot(&self, replica: &Replica) -> bool {
         self.slots.contains_key(&replica.number)
     }
@@ -238,7 +220,7 @@ impl Look<'_> {
             .slots
             .get(&number)
             .and_then(Option::as_ref)
-            .or_else(|| anonymous::home(self.world, self.service, number));
+            .or_else(|| anonymous::volume_host(self.world, self.service, number));
         let view =
             self.hosts.iter().find(|view| Some(&view.host.id) == fixed && matches_placement(release, view));
         view.map_or(self.hosts, std::slice::from_ref)
@@ -253,65 +235,71 @@ impl Look<'_> {
             .map_or(Order::StopFirst, |release| crate::storage::wanted_order(self.world, release))
     }
 
-    /// Replicas of other services on a host that must give up their data before this release starts there.
+    /// Returns the replicas of other services on a host that must release their data before this release starts there.
     fn predecessors(&self, release: &Release, host: &HostId) -> Vec<&Replica> {
         let mut all = crate::storage::predecessors(self.world, release);
         all.retain(|it| it.host_id == *host);
         all
     }
 
-    /// Whether the host of a replica can be told anything.
+    /// Whether a replica's host is online.
     fn is_online(&self, replica: &Replica) -> bool {
         self.hosts.iter().any(|view| view.host.id == replica.host_id && view.presence == Presence::Online)
     }
 
-    /// The name of the host of a replica, if that host is gone.
-    fn gone(&self, replica: &Replica) -> Option<&str> {
-        gone(self.hosts, replica)
+    /// Returns the name of a replica's host if that host is offline.
+    fn offline_host(&self, replica: &Replica) -> Option<&str> {
+        offline_host(self.hosts, replica)
     }
 
-    fn place(&self, release: &Release) -> Placed {
+    fn place(&self, release: &Release) -> PlacementResult {
         place(self.world, self.service, release, self.hosts, &[])
     }
 
-    /// The service cannot get where it should.
-    fn fail(&self, step: &mut Step, failed: &mut Failures, why: String) {
-        step.wait(self.service, why.clone());
-        failed.entry(self.service.id.clone()).or_insert(why);
+    /// Marks the service as failed.
+    fn fail(&self, step: &mut Step, failed: &mut Failures, reason: String) {
+        step.wait(self.service, reason.clone());
+        failed.entry(self.service.id.clone()).or_insert(reason);
     }
 
-    /// A replica whose network cannot be where it should goes, so that the next one stands in another; whether it is one.
-    fn gives_up_place(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) -> bool {
+    /// Removes a replica whose network has a subnet conflict, so that its replacement gets a new subnet. Returns
+    /// whether there is a conflict.
+    fn handle_subnet_conflict(&self, step: &mut Step, failed: &mut Failures, replica: &Replica) -> bool {
         let Some(view) = self.hosts.iter().find(|view| view.host.id == replica.host_id) else { return false };
-        let its = |place: &&NetworkPlace| replica.addresses.iter().any(|it| it.network_id == place.id);
-        let lost =
-            self.world.networks.iter().filter(its).find_map(|it| Some((it, lost(self.world, view, it)?)));
-        let Some((place, why)) = lost else { return false };
-        let why = format!("the network {} on {}: {why}", place.spec.name, view.host.name);
+        let is_attached =
+            |place: &&NetworkPlacement| replica.addresses.iter().any(|it| it.network_id == place.id);
+        let conflict = self
+            .world
+            .networks
+            .iter()
+            .filter(is_attached)
+            .find_map(|it| Some((it, subnet_conflict(self.world, view, it)?)));
+        let Some((place, reason)) = conflict else { return false };
+        let reason = format!("the network {} on {}: {reason}", place.spec.name, view.host.name);
         if !can_move(view) {
-            self.fail(step, failed, why);
+            self.fail(step, failed, reason);
             return true;
         }
-        let change = Change::Leave { network_id: place.id.clone(), why: why.clone() };
+        let change = Change::ReleaseSubnet { network_id: place.id.clone(), reason: reason.clone() };
         if !step.changes.contains(&change) {
             step.changes.push(change);
         }
         step.phase(replica, Phase::Removing);
-        step.wait(self.service, format!("a new subnet, because {why}"));
+        step.wait(self.service, format!("a new subnet, because {reason}"));
         true
     }
 
-    /// Adds a replica, or says why that cannot be.
+    /// Adds a replica, or records why it cannot be placed.
     fn add(&self, step: &mut Step, failed: &mut Failures, number: u32, release: &Release, phase: Phase) {
-        let coming = |change: &Change| match change {
+        let pending = |change: &Change| match change {
             Change::Add { service_id, host_id, .. } if *service_id == self.service.id => {
                 Some(host_id.clone())
             }
             _ => None,
         };
-        let coming: Vec<HostId> = step.changes.iter().filter_map(coming).collect();
-        let placed = place(self.world, self.service, release, self.candidates(number, release), &coming);
-        step.looks_further |= !placed.at_home;
+        let pending: Vec<HostId> = step.changes.iter().filter_map(pending).collect();
+        let placed = place(self.world, self.service, release, self.candidates(number, release), &pending);
+        step.needs_all_hosts |= !placed.fits_current_hosts;
         step.unplaced |= placed.host.is_none();
         match placed.host {
             Some(host_id) => step.changes.push(Change::Add {
@@ -327,14 +315,14 @@ impl Look<'_> {
                 },
                 host_id,
             }),
-            None if placed.soon => {
+            None if placed.transient => {
                 step.wait(
                     self.service,
-                    placed.nowhere.unwrap_or_else(|| "its hosts to reconnect".to_owned()),
+                    placed.blocked_by.unwrap_or_else(|| "its hosts to reconnect".to_owned()),
                 );
-                step.look_at(self.now.after(AWAITED));
+                step.requeue_by(self.now.after(RECONNECT_POLL_INTERVAL));
             }
-            None => self.fail(step, failed, placed.why_not()),
+            None => self.fail(step, failed, placed.failure_reason()),
         }
     }
 }

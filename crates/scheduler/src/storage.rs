@@ -1,5 +1,5 @@
-//! Who writes which data. A volume has one writer unless the wanted releases share it, and a service goes to the host
-//! that already has its volume. Hosts enforce the first rule with what [`sole_writer`] tells them.
+//! Tracks which replicas write which data. A volume has one writer unless the desired releases share it, and a service
+//! is placed on the host that already has its volume. Hosts enforce the first rule using `sole_writer`.
 
 mod review;
 
@@ -8,34 +8,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use host_proto::desired::VolumeKind;
 use host_proto::id::{HostId, ServiceId};
 use host_proto::inventory::Storage;
-use model::hosting::{ProjectWorld, Release, Replica, Service};
+use model::hosting::{ProjectSnapshot, Release, Replica, Service};
 use model::service::{Mount, MountSource, Order, VolumeOrigin};
 
 pub use review::{Findings, Proposed, review};
 
 use crate::desired::engine_volume_name;
-use crate::left::Unclear;
+use crate::left::VolumeBlocked;
 use crate::place::matches_placement;
 use crate::world::HostView;
 
 /// A mount through which a release writes data that outlives its containers.
 #[derive(Debug)]
-struct Written<'a> {
+struct WritableMount<'a> {
     mount: &'a Mount,
     storage: Storage,
-    /// The file allows any other writer: the volume is external, or `share_volumes` is set.
-    open: bool,
+    /// The Compose file allows other writers: the volume is external, or `share_volumes` is set.
+    shareable: bool,
 }
 
-/// What a release writes. Without a host, or before it is created, a private volume goes by `project/key`.
-fn written<'a>(world: &ProjectWorld, release: &'a Release, host: Option<&HostId>) -> Vec<Written<'a>> {
+/// Returns the mounts that a release writes. Without a host, or before it is created, a private volume is identified as
+/// `project/key`.
+fn written<'a>(
+    world: &ProjectSnapshot,
+    release: &'a Release,
+    host: Option<&HostId>,
+) -> Vec<WritableMount<'a>> {
     let spec = &release.spec;
-    let of = |mount: &'a Mount| {
+    let to_writable = |mount: &'a Mount| {
         let (storage, external) = match &mount.source {
             MountSource::HostPath { path, .. } => (Storage::host_path(path), false),
             MountSource::Volume { volume, .. } => {
                 let declared = spec.shared.volume(volume)?;
-                let mut places = world.volumes.iter().filter(|it| it.spec.name == *volume && !it.doomed);
+                let mut places =
+                    world.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
                 let place = places.find(|it| host.is_none_or(|host| it.host_id == *host));
                 let actual = place.map_or(declared, |it| &it.spec);
                 let name = match (&actual.engine_name, place) {
@@ -53,48 +59,52 @@ fn written<'a>(world: &ProjectWorld, release: &'a Release, host: Option<&HostId>
         };
         let is_config =
             mount.bind_subpath().and_then(|it| spec.container.uploads.get(it)).is_some_and(|it| it.text_file);
-        (!mount.read_only && !is_config && storage.holds_data()).then_some(Written {
+        (!mount.read_only && !is_config && storage.holds_data()).then_some(WritableMount {
             mount,
             storage,
-            open: external || spec.placement.share_volumes,
+            shareable: external || spec.placement.share_volumes,
         })
     };
-    spec.container.mounts.iter().filter_map(of).collect()
+    spec.container.mounts.iter().filter_map(to_writable).collect()
 }
 
 /// What a release writes on a host. A volume that binds a host path is listed as both.
-fn written_on<'a>(world: &ProjectWorld, release: &'a Release, host: &HostId) -> Vec<Written<'a>> {
+fn written_on<'a>(world: &ProjectSnapshot, release: &'a Release, host: &HostId) -> Vec<WritableMount<'a>> {
     let bound = written(world, release, None).into_iter();
     let bound = bound
         .filter(|it| it.storage.volume.is_none() && matches!(it.mount.source, MountSource::Volume { .. }));
     written(world, release, Some(host)).into_iter().chain(bound).collect()
 }
 
-fn writes(world: &ProjectWorld, release: Option<&Release>, storage: &Storage) -> bool {
+fn writes(world: &ProjectSnapshot, release: Option<&Release>, storage: &Storage) -> bool {
     release.is_some_and(|release| written(world, release, None).iter().any(|it| it.storage.overlaps(storage)))
 }
 
-/// The release that a service is meant to run now, unless it is scaled to zero.
-fn active<'a>(world: &'a ProjectWorld, service: &Service) -> Option<&'a Release> {
-    world.wanted(service).release.filter(|it| it.spec.scale.count() > 0)
+/// Returns a service's desired release, unless it is scaled to zero.
+fn active<'a>(world: &'a ProjectSnapshot, service: &Service) -> Option<&'a Release> {
+    world.desired(service).release.filter(|it| it.spec.scale.count() > 0)
 }
 
-/// The services that are meant to write this storage now.
-fn wanted_writers<'a>(world: &'a ProjectWorld, storage: &'a Storage) -> impl Iterator<Item = &'a ServiceId> {
+/// Returns the services whose desired release writes this storage.
+fn wanted_writers<'a>(
+    world: &'a ProjectSnapshot,
+    storage: &'a Storage,
+) -> impl Iterator<Item = &'a ServiceId> {
     world.services.iter().filter(|it| writes(world, active(world, it), storage)).map(|it| &it.id)
 }
 
-/// The update order of a release. Start-first needs every volume to be shared on purpose, since the new replica would
-/// run beside the old one. `others`: the releases that run beside it.
+/// Returns the update order of a release. Start-first requires every volume to be shared deliberately, since the new
+/// replica runs beside the old one. `others` are the releases that run beside it.
 pub fn order<'a>(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     release: &Release,
     others: impl Iterator<Item = &'a Release> + Clone,
 ) -> Order {
     let others = others
         .filter(|it| it.service_id != release.service_id && it.spec.scale.count() > 0 && !it.spec.one_shot);
-    let is_shared =
-        |it: &Written<'_>| it.open || others.clone().any(|other| writes(world, Some(other), &it.storage));
+    let is_shared = |it: &WritableMount<'_>| {
+        it.shareable || others.clone().any(|other| writes(world, Some(other), &it.storage))
+    };
     let may_overlap =
         || release.spec.scale.count() > 1 || written(world, release, None).iter().all(is_shared);
     if release.spec.update.order == Order::StartFirst && may_overlap() {
@@ -104,20 +114,20 @@ pub fn order<'a>(
     }
 }
 
-/// [`order`] beside the releases that are wanted now.
-pub fn wanted_order(world: &ProjectWorld, release: &Release) -> Order {
-    order(world, release, world.services.iter().filter_map(|it| world.wanted(it).release))
+/// Like `order`, beside the currently desired releases.
+pub fn wanted_order(world: &ProjectSnapshot, release: &Release) -> Order {
+    order(world, release, world.services.iter().filter_map(|it| world.desired(it).release))
 }
 
 /// The exclusive mounts of a replica by target, each with the services that may write it too.
 pub(crate) fn sole_writer(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     replica: &Replica,
 ) -> BTreeMap<String, BTreeSet<ServiceId>> {
     let own = &release.service_id;
-    let exclusive = written(world, release, None).into_iter().filter(|it| !it.open).map(|it| {
+    let exclusive = written(world, release, None).into_iter().filter(|it| !it.shareable).map(|it| {
         let mut except: BTreeSet<ServiceId> = wanted_writers(world, &it.storage).cloned().collect();
         if !except.contains(own) {
             // The data now belongs to other services.
@@ -135,21 +145,21 @@ pub(crate) fn sole_writer(
 
 /// Replicas of other services that write data which is passing to this release, as after a rename. They must be gone
 /// before it starts.
-pub(crate) fn predecessors<'a>(world: &'a ProjectWorld, release: &Release) -> Vec<&'a Replica> {
-    let mine = written(world, release, None);
-    let gives_up = |replica: &&Replica| {
+pub(crate) fn predecessors<'a>(world: &'a ProjectSnapshot, release: &Release) -> Vec<&'a Replica> {
+    let own_mounts = written(world, release, None);
+    let releases_data = |replica: &&Replica| {
         let wanted = || world.service_of(replica).and_then(|it| active(world, it));
         replica.service_id != release.service_id
-            && mine.iter().any(|it| {
+            && own_mounts.iter().any(|it| {
                 writes(world, world.release_of(replica), &it.storage) && !writes(world, wanted(), &it.storage)
             })
     };
-    world.replicas.iter().filter(gives_up).collect()
+    world.replicas.iter().filter(releases_data).collect()
 }
 
-/// The services that wait for this one to give up its data.
+/// Returns the services that wait for this one to release its data.
 pub(crate) fn successors<'a>(
-    world: &'a ProjectWorld,
+    world: &'a ProjectSnapshot,
     service: &'a ServiceId,
 ) -> impl Iterator<Item = &'a ServiceId> {
     let wanted = world.services.iter().filter_map(|it| active(world, it));
@@ -158,15 +168,15 @@ pub(crate) fn successors<'a>(
         .map(|it| &it.service_id)
 }
 
-/// Why a service cannot go back to a release on its own: a volume of that release has passed to another service.
-pub fn rollback_conflict(world: &ProjectWorld, service: &Service, target: &Release) -> Option<String> {
-    let current = world.wanted(service).release;
+/// Explains why a service cannot roll back on its own: a volume of the target release has passed to another service.
+pub fn rollback_conflict(world: &ProjectSnapshot, service: &Service, target: &Release) -> Option<String> {
+    let current = world.desired(service).release;
     let mut regained = written(world, target, None)
         .into_iter()
-        .filter(|it| !it.open && !writes(world, current, &it.storage));
+        .filter(|it| !it.shareable && !writes(world, current, &it.storage));
     regained.find_map(|it| {
         let other =
-            world.services.iter().find(|other| writes(world, world.wanted(other).release, &it.storage))?;
+            world.services.iter().find(|other| writes(world, world.desired(other).release, &it.storage))?;
         Some(format!(
             "{}: release {} writes to {}, which now belongs to {}; deploy the earlier files instead",
             service.name, target.number, it.storage, other.name
@@ -175,15 +185,15 @@ pub fn rollback_conflict(world: &ProjectWorld, service: &Service, target: &Relea
 }
 
 /// Whether a replica on this host writes a host path that the release writes too.
-pub(crate) fn has_host_paths(world: &ProjectWorld, release: &Release, host: &HostId) -> bool {
-    let here = || world.replicas.iter().filter(|it| it.host_id == *host);
+pub(crate) fn has_host_paths(world: &ProjectSnapshot, release: &Release, host: &HostId) -> bool {
+    let local = || world.replicas.iter().filter(|it| it.host_id == *host);
     let mut paths = written(world, release, None).into_iter().filter(|it| it.storage.volume.is_none());
-    paths.any(|path| here().any(|it| writes(world, world.release_of(it), &path.storage)))
+    paths.any(|path| local().any(|it| writes(world, world.release_of(it), &path.storage)))
 }
 
 /// The hosts that have a Docker volume with the `name:` of this one.
 fn holders<'a>(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     release: &Release,
     volume: &str,
     hosts: &'a [HostView],
@@ -196,7 +206,7 @@ fn holders<'a>(
         let place = places.find(|it| engine_volume_name(world, it) == *name);
         place.map_or_else(
             || view.inventory.as_ref().is_some_and(|it| it.volumes.contains(name)),
-            |it| !it.doomed,
+            |it| !it.pending_deletion,
         )
     };
     hosts.iter().filter(has).collect()
@@ -204,18 +214,18 @@ fn holders<'a>(
 
 /// The host whose existing Docker volume a release uses, among those that its placement allows.
 pub(crate) fn existing<'a>(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     release: &Release,
     volume: &str,
     hosts: &'a [HostView],
-) -> Result<Option<&'a HostView>, Unclear> {
+) -> Result<Option<&'a HostView>, VolumeBlocked> {
     let mut holders = holders(world, release, volume, hosts);
     holders.retain(|view| matches_placement(release, view));
     if holders.len() < 2 {
         return Ok(holders.pop());
     }
     let names: Vec<&str> = holders.iter().map(|it| it.host.name.as_str()).collect();
-    let why =
+    let reason =
         format!("volume {volume} exists on {}; choose one with x-muster.placement.host", names.join(" and "));
-    Err(Unclear { why, soon: false })
+    Err(VolumeBlocked { reason, transient: false })
 }

@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 
 use host_proto::Secret;
 use host_proto::desired::telemetry::{RequestExport, Telemetry};
-use host_proto::desired::{Action, Chain, FirewallRule, PortRange, Protocol, ReplicaSpec, Where};
+use host_proto::desired::{Action, AddressMatch, Chain, FirewallRule, PortRange, Protocol, ReplicaSpec};
 use host_proto::id::HostId;
-use model::hosting::{Host, Phase, ProjectWorld, Release, Replica};
+use model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica};
 use model::service::TelemetryRole;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
@@ -19,8 +19,9 @@ fn is_source(release: &Release) -> bool {
     release.spec.container.telemetry == Some(TelemetryRole::Source)
 }
 
-/// Whether a host needs the project's Collector. It stays until the last source is gone, whose final lines it gets.
-pub(crate) fn needs_collector(world: &ProjectWorld, host: &HostId) -> bool {
+/// Whether a host needs the project's Collector. It stays until the last source is removed, so that it receives that
+/// source's final logs.
+pub(crate) fn needs_collector(world: &ProjectSnapshot, host: &HostId) -> bool {
     world.replicas.iter().any(|it| it.host_id == *host && world.release_of(it).is_some_and(is_source))
 }
 
@@ -75,14 +76,18 @@ pub(crate) fn server_rules<'a>(
             return None;
         };
         Some(FirewallRule {
-            id: format!("fwr_opamp-{}-{}", crate::desired::tail(replica.id.as_str()), address.ip.to_bits())
-                .parse()
-                .ok()?,
+            id: format!(
+                "fwr_opamp-{}-{}",
+                crate::desired::id_suffix(replica.id.as_str()),
+                address.ip.to_bits()
+            )
+            .parse()
+            .ok()?,
             chain: Chain::HostIn,
             action: Action::Accept,
             proto: Some(Protocol::Tcp),
-            src: Where::Cidr(format!("{}/32", address.ip)),
-            dst: Where::Any,
+            src: AddressMatch::Cidr(format!("{}/32", address.ip)),
+            dst: AddressMatch::Any,
             ports: vec![PortRange { first: port, last: port }],
             comment: String::new(),
         })
@@ -91,7 +96,7 @@ pub(crate) fn server_rules<'a>(
 
 /// Where an ingress host reports each service's requests: to its own Collector, or to another through the mesh.
 pub fn exports(
-    projects: &[ProjectWorld],
+    projects: &[ProjectSnapshot],
     host: Option<&Host>,
     address: impl Fn(&Replica) -> Option<Ipv4Addr>,
 ) -> BTreeMap<String, RequestExport> {
@@ -103,7 +108,7 @@ pub fn exports(
         let mut collectors: Vec<_> = world.replicas.iter().filter(is_collector).collect();
         collectors.sort_by_key(|it| host.is_some_and(|host| host.id != it.host_id));
         for service in &world.services {
-            let Some(release) = world.wanted(service).release.filter(|it| is_source(it)) else { continue };
+            let Some(release) = world.desired(service).release.filter(|it| is_source(it)) else { continue };
             let backend = |it| Some((address(it)?.into(), world.release_of(it)?.number));
             let mut resource = resource(&world.project.name, &service.name, release);
             // Each ingress host writes its own series.

@@ -1,25 +1,25 @@
-//! What is another between two specifications of a service, in words. Values of the environment are never among them:
-//! they can be secret.
+//! Describes the differences between two service specs. Environment values are never included, because they can be
+//! secret.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use model::service::domain::Domain;
-use model::service::{ContainerSpec, Port, ServiceSpec, Shared, VolumeSpec};
+use model::service::{ContainerSpec, Port, ServiceSpec, SharedResources, VolumeSpec};
 
-/// What is another, a line for each; empty: nothing.
+/// Returns one line per difference; empty if there are none.
 pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
     let mut lines = Vec::new();
     container(&before.container, &after.container, &mut lines);
-    let (was, is) = (before.scale.count(), after.scale.count());
-    if was != is {
-        lines.push(format!("replicas {was} → {is}"));
+    let (old, new) = (before.scale.count(), after.scale.count());
+    if old != new {
+        lines.push(format!("replicas {old} → {new}"));
     } else if before.scale != after.scale {
         let global = [before.scale, after.scale].contains(&model::service::Scale::Global);
         lines.push(if global { "deploy mode" } else { "singleton" }.to_owned());
     }
-    sets("port", before.ports.iter().map(port), after.ports.iter().map(port), &mut lines);
-    sets("domain", before.domains.iter().map(domain), after.domains.iter().map(domain), &mut lines);
+    diff_sets("port", before.ports.iter().map(port), after.ports.iter().map(port), &mut lines);
+    diff_sets("domain", before.domains.iter().map(domain), after.domains.iter().map(domain), &mut lines);
     let reconfigured =
         |new: &&Domain| before.domains.iter().any(|old| old != *new && domain(old) == domain(new));
     lines.extend(after.domains.iter().filter(reconfigured).map(|it| format!("options of domain {it}")));
@@ -33,21 +33,21 @@ pub fn changes(before: &ServiceSpec, after: &ServiceSpec) -> Vec<String> {
         lines.push(format!("update {} → {}", before.update.order.as_str(), after.update.order.as_str()));
     }
     lines.extend((before.canary != after.canary).then(|| "canary options".to_owned()));
-    let [was, is] = [before, after].map(|it| (it.image_updates.action, it.image_updates.interval_ms));
-    lines.extend((was != is).then(|| format!("image updates: {}", is.0.as_str())));
+    let [old, new] = [before, after].map(|it| (it.image_updates.action, it.image_updates.interval_ms));
+    lines.extend((old != new).then(|| format!("image updates: {}", new.0.as_str())));
     if before.depends_on != after.depends_on {
         lines.push("depends_on".to_owned());
     }
-    sets("job", before.jobs.keys(), after.jobs.keys(), &mut lines);
+    diff_sets("job", before.jobs.keys(), after.jobs.keys(), &mut lines);
     let changed =
-        after.jobs.iter().filter(|(name, job)| before.jobs.get(*name).is_some_and(|was| was != *job));
+        after.jobs.iter().filter(|(name, job)| before.jobs.get(*name).is_some_and(|old| old != *job));
     lines.extend(changed.map(|(name, _)| format!("options of job {name}")));
     shared(&before.shared, &after.shared, &mut lines);
     lines
 }
 
-/// What is another about networks and volumes that it had before. Which ones it has is a matter of the container.
-fn shared(before: &Shared, after: &Shared, lines: &mut Vec<String>) {
+/// Describes changes to existing networks and volumes. Additions and removals are reported with the container.
+fn shared(before: &SharedResources, after: &SharedResources, lines: &mut Vec<String>) {
     for network in &after.networks {
         let name = &network.name;
         match (before.network(name).map(|it| it.internal), network.internal) {
@@ -60,16 +60,19 @@ fn shared(before: &Shared, after: &Shared, lines: &mut Vec<String>) {
             (Some(_) | None, _) => {}
         }
     }
-    let other = |volume: &&VolumeSpec| before.volume(&volume.name).is_some_and(|was| was != *volume);
-    lines.extend(after.volumes.iter().filter(other).map(|it| format!("options of the volume {}", it.name)));
+    let changed_entries =
+        |volume: &&VolumeSpec| before.volume(&volume.name).is_some_and(|old| old != *volume);
+    lines.extend(
+        after.volumes.iter().filter(changed_entries).map(|it| format!("options of the volume {}", it.name)),
+    );
 }
 
-/// A domain with its container port: `https://shop.example.com → 3000`.
+/// Formats a domain with its container port: `https://shop.example.com → 3000`.
 pub fn domain(domain: &Domain) -> String {
     format!("{}://{domain} → {}", if domain.https { "https" } else { "http" }, domain.port)
 }
 
-/// A port as people write it: `8080/tcp → 80`.
+/// Formats a published port: `8080/tcp → 80`.
 pub fn port(port: &Port) -> String {
     let ip = port.host_ip.map(|ip| format!("{ip}:")).unwrap_or_default();
     format!("{ip}{}/{} → {}", port.host, port.protocol, port.container)
@@ -79,7 +82,7 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
     if before.image != after.image {
         lines.push(format!("image {} → {}", before.image.short(), after.image.short()));
     }
-    sets("platform", before.platform_images.keys(), after.platform_images.keys(), lines);
+    diff_sets("platform", before.platform_images.keys(), after.platform_images.keys(), lines);
     for (platform, new) in after.platform_images.iter().filter(|(_, it)| **it != after.image) {
         let old = before.platform_images.get(platform).filter(|old| *old != new);
         lines.extend(old.map(|old| format!("image for {platform} {} → {}", old.short(), new.short())));
@@ -88,10 +91,10 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
     let changed =
         after.uploads.iter().filter(|(path, new)| before.uploads.get(*path).is_some_and(|old| old != *new));
     lines.extend(changed.map(|(path, new)| {
-    let shown = model::service::bind::relative_path(path);
+    let display_path = model::service::bind::relative_path(path);
     match before.uploads.get(path).map(|old| old.files).filter(|old| (1..*old).contains(&new.files)) {
-        Some(old) => format!("content of {shown}: {old} → {} files; removed files are deleted on the host unless a container changed them", new.files),
-        None => format!("content of {shown}"),
+        Some(old) => format!("content of {display_path}: {old} → {} files; removed files are deleted on the host unless a container changed them", new.files),
+        None => format!("content of {display_path}"),
     }
 }));
     let parts = [
@@ -119,22 +122,23 @@ fn container(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<Stri
 }
 
 fn environment(before: &ContainerSpec, after: &ContainerSpec, lines: &mut Vec<String>) {
-    sets("variable", before.env.keys(), after.env.keys(), lines);
-    let other = before.env.iter().filter(|(name, value)| after.env.get(*name).is_some_and(|is| is != *value));
-    let names: Vec<&str> = other.map(|(name, _)| name.as_str()).collect();
+    diff_sets("variable", before.env.keys(), after.env.keys(), lines);
+    let changed_entries =
+        before.env.iter().filter(|(name, value)| after.env.get(*name).is_some_and(|new| new != *value));
+    let names: Vec<&str> = changed_entries.map(|(name, _)| name.as_str()).collect();
     if !names.is_empty() {
         lines.push(format!("new value for {}", names.join(", ")));
     }
 }
 
-fn sets<T: Display>(
-    what: &str,
+fn diff_sets<T: Display>(
+    kind: &str,
     before: impl Iterator<Item = T>,
     after: impl Iterator<Item = T>,
     lines: &mut Vec<String>,
 ) {
     let before: BTreeSet<String> = before.map(|it| it.to_string()).collect();
     let after: BTreeSet<String> = after.map(|it| it.to_string()).collect();
-    lines.extend(before.difference(&after).map(|gone| format!("{what} {gone} removed")));
-    lines.extend(after.difference(&before).map(|new| format!("{what} {new} added")));
+    lines.extend(before.difference(&after).map(|removed| format!("{kind} {removed} removed")));
+    lines.extend(after.difference(&before).map(|new| format!("{kind} {new} added")));
 }

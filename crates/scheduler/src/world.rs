@@ -1,34 +1,34 @@
-//! What decisions look at beside the project: the hosts as they are now.
+//! Scheduler inputs besides the project: the current state of hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::desired::Protocol;
 use host_proto::id::{NetworkId, ReplicaId, RouteId};
 use host_proto::inventory::Inventory;
-use host_proto::message::LeftVolume;
+use host_proto::message::OrphanedVolume;
 use host_proto::report::ItemResult;
 use model::UnixMillis;
 use model::hosting::{Host, Replica};
 
-use crate::blocks::Blocks;
+use crate::blocks::HostSubnets;
 
-/// Whether a host can be told anything.
+/// A host's connection status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
-    /// It is connected, or was a moment ago (OFF-1).
+    /// Connected, or disconnected only recently (OFF-1).
     Online,
-    /// The server started a moment ago, and the host may be on its way back (OFF-4): nothing is decided about it yet.
+    /// The server has just started and the host may be reconnecting (OFF-4), so no decision is made about it yet.
     Awaited,
-    /// It is offline, and nobody knows for how long.
-    Gone,
+    /// Offline for an unknown duration.
+    Offline,
 }
 
 impl Presence {
-    /// Why nobody knows what runs on a host, in words; `None` when it is known. `engine_down`: no container engine answers
-    /// there.
-    pub fn blindness(self, host: &str, engine_down: bool) -> Option<String> {
+    /// Explains why the state of a host's replicas is unknown; `None` if it is known. `engine_down` means that its
+    /// container engine is unreachable.
+    pub fn unknown_reason(self, host: &str, engine_down: bool) -> Option<String> {
         match self {
-            Self::Gone => Some(format!("host {host} is offline")),
+            Self::Offline => Some(format!("host {host} is offline")),
             Self::Awaited => Some(format!("host {host} has not connected since the server started")),
             Self::Online => {
                 engine_down.then(|| format!("the container engine on host {host} is not responding"))
@@ -37,60 +37,57 @@ impl Presence {
     }
 }
 
-/// The replicas that each route of a host leads to.
+/// The upstream replicas of each of a host's routes.
 pub type Routes = BTreeMap<RouteId, BTreeSet<ReplicaId>>;
 
-/// Replicas of a host that its names and ports do not lead to any more, and since when it says so.
+/// Replicas that a host's DNS and routes no longer point to, with the time at which the host confirmed it.
 pub type Drained = BTreeMap<ReplicaId, UnixMillis>;
 
-/// Networks of a host from which nothing outside is reached.
-pub type Closed = BTreeSet<NetworkId>;
+/// A host's networks that have no external access.
+pub type IsolatedNetworks = BTreeSet<NetworkId>;
 
-/// A host as it is now.
+/// The current state of a host.
 #[derive(Debug, Clone)]
 pub struct HostView {
-    /// The host.
     pub host: Host,
-    /// Whether it can be told anything.
     pub presence: Presence,
-    /// It was offline for so long that its stateless replicas run elsewhere (OFF-2).
+    /// It has been offline long enough that its stateless replicas run elsewhere (OFF-2).
     pub failed_over: bool,
     /// It has peers and reaches none of them through the mesh.
     pub mesh_failed: bool,
-    /// It is connected, and no container engine answers there.
+    /// It is connected, but its container engine is unreachable.
     pub engine_down: bool,
-    /// How many replicas of all projects it has.
+    /// Number of replicas on the host, across all projects.
     pub replicas: usize,
-    /// Ports that services of other projects have on it, with the service's name as `project/service`.
+    /// Ports that services of other projects publish on it, with the service's name as `project/service`.
     pub ports: BTreeMap<(u16, Protocol), String>,
-    /// Ports on which something listens there that is not ours.
+    /// Ports on which a process outside Muster listens.
     pub foreign_ports: BTreeSet<u16>,
-    /// Blocks of addresses that it has left for networks.
-    pub blocks: Blocks,
-    /// How many containers it has that nobody knows.
+    /// Subnet usage, for allocating networks.
+    pub blocks: HostSubnets,
+    /// Number of containers on the host that the server does not know.
     pub unknown: usize,
-    /// Volumes that it has and nobody knows; `None` until it says which.
-    pub left_volumes: Option<Vec<LeftVolume>>,
+    /// Volumes on the host that the server does not know; `None` until the host reports them.
+    pub left_volumes: Option<Vec<OrphanedVolume>>,
     /// Its named volumes and foreign containers; `None` if its agent has never reported them.
     pub inventory: Option<Inventory>,
-    /// Items of its state that did not simply succeed.
+    /// Items of its desired state that are not in the `Applied` state.
     pub items: Vec<ItemResult>,
-    /// Routes of the state that it has said of that it is applied, and the replicas that each led to; those which failed
-    /// are among the items.
+    /// Routes in the last applied state, with their upstream replicas. Failed routes are listed in `items`.
     pub routes: Routes,
-    /// Networks that are closed in the state that it has said of that it is applied.
-    pub closed: Closed,
-    /// Replicas that are drained and that the state which it has said of that it is applied leads nobody to.
+    /// Networks that are isolated in the last applied state.
+    pub isolated: IsolatedNetworks,
+    /// Draining replicas that the last applied state routes no traffic to.
     pub drained: Drained,
 }
 
-/// The name of the host of a replica, if that host is gone.
-pub(crate) fn gone<'a>(hosts: &'a [HostView], replica: &Replica) -> Option<&'a str> {
+/// Returns the name of a replica's host if that host is offline.
+pub(crate) fn offline_host<'a>(hosts: &'a [HostView], replica: &Replica) -> Option<&'a str> {
     let view = hosts.iter().find(|view| view.host.id == replica.host_id)?;
-    (view.presence == Presence::Gone).then_some(view.host.name.as_str())
+    (view.presence == Presence::Offline).then_some(view.host.name.as_str())
 }
 
-/// How long ago something was, in milliseconds; 0 when it lies ahead.
+/// Returns the milliseconds elapsed since `then`, or 0 if it is in the future.
 pub(crate) fn age_ms(now: UnixMillis, then: UnixMillis) -> u64 {
     u64::try_from(now.0.saturating_sub(then.0)).unwrap_or(0)
 }

@@ -42,7 +42,8 @@ fn certificate(name: &str, directory: Option<&str>, days: i64) -> Certificate {
     }
 }
 
-/// The minutes of the first attempts when all fail. An `eager` operator retries as soon as that is allowed.
+/// Returns the minutes of the first attempts when all of them fail. An `eager` operator retries as soon as that is
+/// allowed.
 fn attempts(code: CertFailure, retry_after: Duration, eager: bool) -> Vec<i64> {
     let mut orders = Vec::new();
     let attempted = |now: &i64| {
@@ -82,7 +83,7 @@ fn renewal_is_due_with_a_third_left_or_from_another_ca_or_when_an_upload_expires
 }
 
 #[test]
-fn the_cas_suggestion_sets_the_renewal_but_neither_at_once_nor_at_the_very_end() {
+fn ca_suggested_renewal_is_clamped() {
     for (suggested, expected) in [(5 * DAY, 5 * DAY), (70 * DAY, 70 * DAY), (-DAY, 120), (99 * DAY, 81 * DAY)]
     {
         let it =

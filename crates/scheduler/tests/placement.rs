@@ -1,4 +1,4 @@
-//! Where replicas go that are to be spread: evenly over the values of a label or over hosts, as far as hosts can take them.
+//! Placement tests: spreading over hosts or label values, leftover volumes, platforms and subnet capacity.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
@@ -11,16 +11,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use host_proto::id::{HostId, ProjectId, ReleaseId, ReplicaId, ServiceId, VolumeId};
-use host_proto::message::{DockerFacts, Facts, LeftVolume};
+use host_proto::message::{DockerFacts, Facts, OrphanedVolume};
 use model::UnixMillis;
-use model::hosting::{Host, HostMode, Phase, Project, ProjectWorld, Release, Replica, Service};
+use model::hosting::{Host, HostMode, Phase, Project, ProjectSnapshot, Release, Replica, Service};
 use model::service::{
     ContainerSpec, DEFAULT_NETWORK, FORMAT, Mount, MountSource, NetworkSpec, Order, Placement, Scale,
-    ServiceSpec, Shared, Spread, Update, VolumeSpec,
+    ServiceSpec, SharedResources, Spread, Update, VolumeSpec,
 };
 use proptest::prelude::*;
-use scheduler::left::{Left, left};
-use scheduler::{Blocks, Change, HostView, Presence, place, step};
+use scheduler::left::{Leftover, find_leftover};
+use scheduler::{Change, HostSubnets, HostView, Presence, place, step};
 
 fn host(number: u8, zone: Option<&str>) -> HostView {
     let facts = Facts { docker: Some(DockerFacts::default()), ..Facts::default() };
@@ -52,20 +52,20 @@ fn host(number: u8, zone: Option<&str>) -> HostView {
         replicas: 0,
         ports: BTreeMap::new(),
         foreign_ports: BTreeSet::new(),
-        blocks: Blocks::new("10.208.0.0/12".parse().unwrap()),
+        blocks: HostSubnets::new("10.208.0.0/12".parse().unwrap()),
         unknown: 0,
         left_volumes: None,
         inventory: None,
         items: Vec::new(),
         routes: scheduler::Routes::new(),
-        closed: scheduler::Closed::new(),
+        isolated: scheduler::IsolatedNetworks::new(),
         drained: scheduler::Drained::new(),
     }
 }
 
-/// A project whose only service runs, or is to run, one release.
+/// A project with one service and one release.
 struct Fleet {
-    world: ProjectWorld,
+    world: ProjectSnapshot,
     hosts: Vec<HostView>,
 }
 
@@ -89,7 +89,7 @@ impl Fleet {
             current: Some(release.id.clone()),
             created_at: UnixMillis(0),
         };
-        let world = ProjectWorld {
+        let world = ProjectSnapshot {
             project,
             services: vec![service],
             releases: [(release.id.clone(), release)].into(),
@@ -107,8 +107,8 @@ impl Fleet {
         &self.world.releases[self.world.services[0].current.as_ref().unwrap()]
     }
 
-    /// A replica of a release that serves.
-    fn serves(&mut self, number: u32, release: &ReleaseId, host: usize) {
+    /// Adds a serving replica of a release.
+    fn add_serving_replica(&mut self, number: u32, release: &ReleaseId, host: usize) {
         let last = u8::try_from(self.world.replicas.len()).unwrap();
         self.world.replicas.push(Replica {
             id: ReplicaId::generate(1, [last; 10]),
@@ -125,7 +125,7 @@ impl Fleet {
         });
     }
 
-    /// What one step adds, by the names of hosts.
+    /// Returns the names of the hosts on which one step adds replicas.
     fn added(&self) -> Vec<String> {
         let name = |id: &HostId| self.hosts.iter().find(|it| it.host.id == *id).unwrap().host.name.clone();
         let adds = step(&self.world, &self.hosts, UnixMillis(1_000)).changes.into_iter();
@@ -136,9 +136,9 @@ impl Fleet {
         .collect()
     }
 
-    /// Where the next replica goes, when others were decided just now.
-    fn next(&self, coming: &[HostId]) -> Option<HostId> {
-        place(&self.world, &self.world.services[0], self.release(), &self.hosts, coming).host
+    /// Returns the host for the next replica, given the hosts of replicas that were just placed.
+    fn next(&self, pending: &[HostId]) -> Option<HostId> {
+        place(&self.world, &self.world.services[0], self.release(), &self.hosts, pending).host
     }
 }
 
@@ -152,7 +152,7 @@ fn release(service: &ServiceId, number: u8, spread: Option<Spread>, count: u32) 
         update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
         ports: Vec::new(),
         depends_on: Vec::new(),
-        shared: Shared {
+        shared: SharedResources {
             networks: vec![NetworkSpec {
                 name: DEFAULT_NETWORK.to_owned(),
                 internal: false,
@@ -186,7 +186,7 @@ fn zones() -> Option<Spread> {
 }
 
 #[test]
-fn replicas_that_come_at_once_are_spread_too_and_without_a_word_they_stay_together() {
+fn spreads_replicas_added_in_one_step_and_colocates_by_default() {
     let hosts = || vec![host(1, Some("a")), host(2, Some("a")), host(3, Some("b")), host(4, None)];
     let added = |spread, count| Fleet::new(spread, count, hosts()).added();
     assert_eq!(added(zones(), 4), ["h1", "h3", "h1", "h3"]);
@@ -195,7 +195,7 @@ fn replicas_that_come_at_once_are_spread_too_and_without_a_word_they_stay_togeth
 }
 
 #[test]
-fn a_host_without_the_label_is_the_last_and_better_than_none() {
+fn unlabelled_host_is_the_last_resort() {
     let mut fleet = Fleet::new(zones(), 2, vec![host(1, None), host(2, Some("a"))]);
     assert_eq!(fleet.added(), ["h2", "h2"]);
     fleet.hosts[1].host.mode = HostMode::Cordoned;
@@ -203,18 +203,18 @@ fn a_host_without_the_label_is_the_last_and_better_than_none() {
 }
 
 #[test]
-fn a_service_that_grows_fills_up_where_there_are_fewest_also_away_from_its_project() {
+fn scale_up_prefers_least_used_value_even_on_new_hosts() {
     let mut fleet = Fleet::new(zones(), 4, vec![host(1, Some("a")), host(2, Some("b"))]);
     let release = fleet.release().id.clone();
-    fleet.serves(1, &release, 0);
-    fleet.serves(2, &release, 0);
+    fleet.add_serving_replica(1, &release, 0);
+    fleet.add_serving_replica(2, &release, 0);
     assert_eq!(fleet.added(), ["h2", "h2"]);
     let placed = place(&fleet.world, &fleet.world.services[0], fleet.release(), &fleet.hosts[..1], &[]);
-    assert!(!placed.at_home, "hosts that the project is not on could be chosen");
+    assert!(!placed.fits_current_hosts, "hosts that the project is not on could be chosen");
 }
 
 #[test]
-fn an_update_counts_what_is_new_and_ends_as_even_as_before() {
+fn update_counts_only_new_replicas_and_stays_balanced() {
     let hosts = vec![host(1, Some("a")), host(2, Some("b")), host(3, Some("c"))];
     let mut fleet = Fleet::new(zones(), 3, hosts);
     let old = fleet.release().id.clone();
@@ -222,20 +222,20 @@ fn an_update_counts_what_is_new_and_ends_as_even_as_before() {
     let id = new.id.clone();
     fleet.world.releases.insert(id.clone(), new);
     fleet.world.services[0].current = Some(id.clone());
-    (0..3).for_each(|at| fleet.serves(u32::try_from(at).unwrap() + 1, &old, at));
-    let mut went = Vec::new();
+    (0..3).for_each(|at| fleet.add_serving_replica(u32::try_from(at).unwrap() + 1, &old, at));
+    let mut placed_on = Vec::new();
     for number in 1..=3 {
         let host = fleet.added();
         assert_eq!(host.len(), 1, "one at a time");
         let at = fleet.hosts.iter().position(|it| it.host.name == host[0]).unwrap();
         fleet.world.replicas.retain(|it| it.number != number);
-        fleet.serves(number, &id, at);
-        went.extend(host);
+        fleet.add_serving_replica(number, &id, at);
+        placed_on.extend(host);
     }
-    assert_eq!(went, ["h1", "h2", "h3"]);
+    assert_eq!(placed_on, ["h1", "h2", "h3"]);
 }
 
-/// A project whose service has a volume, and hosts of which some say what they have.
+/// A project whose service has a volume.
 fn with_volume(hosts: Vec<HostView>) -> Fleet {
     let mut fleet = Fleet::new(None, 1, hosts);
     let id = fleet.release().id.clone();
@@ -253,15 +253,15 @@ fn with_volume(hosts: Vec<HostView>) -> Fleet {
     fleet
 }
 
-/// A host that says it has these volumes, which nobody knows: `data` of the project.
-fn has(mut view: HostView, seeds: &[u8]) -> HostView {
-    let left = seeds.iter().map(|seed| {
+/// Makes a host report leftover copies of the project's `data` volume.
+fn with_leftovers(mut view: HostView, seeds: &[u8]) -> HostView {
+    let leftovers = seeds.iter().map(|seed| {
         let volume_id = VolumeId::generate(1, [*seed; 10]);
         let text = volume_id.as_str().to_ascii_lowercase();
         let name = format!("muster-shop-data-{}", &text[text.len() - 6..]);
-        LeftVolume { volume_id, name, host_id: None }
+        OrphanedVolume { volume_id, name, host_id: None }
     });
-    view.left_volumes = Some(left.collect());
+    view.left_volumes = Some(leftovers.collect());
     view
 }
 
@@ -271,96 +271,102 @@ fn adopting(mut view: HostView) -> HostView {
 }
 
 impl Fleet {
-    fn placed(&self) -> scheduler::Placed {
+    fn placed(&self) -> scheduler::PlacementResult {
         place(&self.world, &self.world.services[0], self.release(), &self.hosts, &[])
     }
 }
 
 #[test]
-fn r26_a_service_goes_where_the_volume_lies_that_a_restored_server_does_not_know() {
-    let (empty, there) = (has(host(1, None), &[]), has(host(2, None), &[7]));
-    let mut fleet = with_volume(vec![empty, there.clone()]);
+fn r26_service_is_placed_with_its_leftover_volume() {
+    let (empty, existing) = (with_leftovers(host(1, None), &[]), with_leftovers(host(2, None), &[7]));
+    let mut fleet = with_volume(vec![empty, existing.clone()]);
     let placed = fleet.placed();
-    assert_eq!(placed.host, Some(there.host.id.clone()));
-    assert!(!placed.at_home, "any host could have had it");
-    let words = placed.refusals["h1"].to_string();
-    assert_eq!(words, "does not have the volume data, which is on h2");
+    assert_eq!(placed.host, Some(existing.host.id.clone()));
+    assert!(!placed.fits_current_hosts, "any host could have had it");
+    let message = placed.refusals["h1"].to_string();
+    assert_eq!(message, "does not have the volume data, which is on h2");
     assert_eq!(fleet.added(), ["h2"]);
-    match left(&fleet.world, "data", &fleet.hosts) {
-        Left::There(view, it) => {
-            assert_eq!((&*view.host.name, it), ("h2", &there.left_volumes.unwrap()[0]));
+    match find_leftover(&fleet.world, "data", &fleet.hosts) {
+        Leftover::Found(view, it) => {
+            assert_eq!((&*view.host.name, it), ("h2", &existing.left_volumes.unwrap()[0]));
         }
         other => panic!("{other:?}"),
     }
-    // One of the same name in another project, and one that was made for another host, are nobody's.
+    // A same-named volume of another project, and one created for another host, are not adopted.
     let volumes = fleet.hosts[1].left_volumes.as_mut().unwrap();
     volumes[0].name = volumes[0].name.replace("shop", "shop-data");
-    assert!(matches!(left(&fleet.world, "data", &fleet.hosts), Left::Nothing));
-    fleet.hosts[1] = has(host(2, None), &[7]);
+    assert!(matches!(find_leftover(&fleet.world, "data", &fleet.hosts), Leftover::Absent));
+    fleet.hosts[1] = with_leftovers(host(2, None), &[7]);
     fleet.hosts[1].left_volumes.as_mut().unwrap()[0].host_id = Some(HostId::generate(1, [9; 10]));
-    assert!(matches!(left(&fleet.world, "data", &fleet.hosts), Left::Nothing));
+    assert!(matches!(find_leftover(&fleet.world, "data", &fleet.hosts), Leftover::Absent));
     assert_eq!(fleet.placed().host, Some(fleet.hosts[0].host.id.clone()));
 }
 
 #[test]
-fn r26_no_volume_begins_empty_while_it_is_not_clear_whose_data_there_is() {
+fn r26_volume_is_not_created_while_leftover_data_is_ambiguous() {
     let refused = |hosts: Vec<HostView>| {
         let placed = with_volume(hosts).placed();
         assert_eq!(placed.host, None);
-        (placed.why_not(), placed.soon)
+        (placed.failure_reason(), placed.transient)
     };
-    // Who else writes to it is not known.
-    let mut there = adopting(has(host(2, None), &[7]));
-    there.unknown = 1;
-    let (why, soon) = refused(vec![host(1, None), there.clone()]);
+    // Unknown containers may write to the volume.
+    let mut existing = adopting(with_leftovers(host(2, None), &[7]));
+    existing.unknown = 1;
+    let (reason, transient) = refused(vec![host(1, None), existing.clone()]);
     assert!(
-        why.contains("muster hosts set h2 --adopting=false to remove them so that the volume can be adopted")
-            && !soon,
-        "{why}"
+        reason.contains(
+            "muster hosts set h2 --adopting=false to remove them so that the volume can be adopted"
+        ) && !transient,
+        "{reason}"
     );
-    there.host.adopting = false;
-    let (why, soon) = refused(vec![host(1, None), there]);
-    assert!(why.contains("are being removed; try again") && soon, "{why}");
-    // Which of two it is is not known, on one host or on two.
-    for hosts in [vec![has(host(1, None), &[7, 8])], vec![has(host(1, None), &[7]), has(host(2, None), &[8])]]
-    {
-        let (why, soon) = refused(hosts);
-        assert!(why.contains("both unknown to this server") && !soon, "{why}");
+    existing.host.adopting = false;
+    let (reason, transient) = refused(vec![host(1, None), existing]);
+    assert!(reason.contains("are being removed; try again") && transient, "{reason}");
+    // There are two candidates, on one host or on two.
+    for hosts in [
+        vec![with_leftovers(host(1, None), &[7, 8])],
+        vec![with_leftovers(host(1, None), &[7]), with_leftovers(host(2, None), &[8])],
+    ] {
+        let (reason, transient) = refused(hosts);
+        assert!(reason.contains("both unknown to this server") && !transient, "{reason}");
     }
-    // A host that knows more than the server has not said what it has.
+    // An adopting host has not reported its volumes.
     let silent = |presence| HostView { presence, ..adopting(host(2, None)) };
-    for (presence, words, becomes) in [
-        (Presence::Gone, "h2 is offline, and may have data in an unknown volume data", false),
+    for (presence, message, expect_transient) in [
+        (Presence::Offline, "h2 is offline, and may have data in an unknown volume data", false),
         (Presence::Awaited, "h2 has not connected yet, and may have data in an unknown volume data", true),
         (Presence::Online, "h2 has not reported its volumes yet", true),
     ] {
-        let (why, soon) = refused(vec![has(host(1, None), &[]), silent(presence)]);
-        assert!(why.starts_with(words) && why.contains("muster hosts set h2 --adopting=false"), "{why}");
-        assert_eq!(soon, becomes, "{why}");
+        let (reason, transient) = refused(vec![with_leftovers(host(1, None), &[]), silent(presence)]);
+        assert!(
+            reason.starts_with(message) && reason.contains("muster hosts set h2 --adopting=false"),
+            "{reason}"
+        );
+        assert_eq!(transient, expect_transient, "{reason}");
     }
-    let mut down = adopting(has(host(2, None), &[]));
+    let mut down = adopting(with_leftovers(host(2, None), &[]));
     down.engine_down = true;
     assert!(refused(vec![host(1, None), down]).0.starts_with("h2 has no reachable container engine"));
-    // One that said it has none is believed, and one that does not adopt has nothing that is not known.
-    for other in [adopting(has(host(2, None), &[])), host(2, None)] {
+    // A host that reports no volumes is trusted, and a host that is not adopting has no unknown ones.
+    for other in [adopting(with_leftovers(host(2, None), &[])), host(2, None)] {
         assert!(with_volume(vec![host(1, None), other]).placed().host.is_some());
     }
 }
 
 #[test]
-fn r26_what_is_not_clear_yet_is_waited_for_and_fails_nothing() {
-    let fleet = with_volume(vec![has(host(1, None), &[]), adopting(host(2, None))]);
+fn r26_waits_for_volume_report_without_failing() {
+    let fleet = with_volume(vec![with_leftovers(host(1, None), &[]), adopting(host(2, None))]);
     let step = step(&fleet.world, &fleet.hosts, UnixMillis(1_000));
-    assert!(step.changes.is_empty() && step.look_at.is_some() && step.looks_further, "{step:?}");
+    assert!(step.changes.is_empty() && step.requeue_at.is_some() && step.needs_all_hosts, "{step:?}");
     let waits: Vec<_> = step.waits.into_values().collect();
     assert!(waits[0].starts_with("h2 has not reported its volumes"), "{waits:?}");
 }
 
 proptest! {
-    /// Whatever hosts there are and whatever runs already: the next replica goes to a value that has the fewest of those that
-    /// can take it, and to a host without the label only when no other can.
+    /// For any hosts and existing replicas, the next replica goes to the eligible value with the fewest replicas, and
+    /// to an unlabelled host only if no other is eligible.
     #[test]
-    fn the_next_replica_goes_where_there_are_fewest(
+    fn next_replica_goes_to_least_used_value(
         hosts in prop::collection::vec((prop::option::of(0..4_u8), any::<bool>()), 1..9),
         there in prop::collection::vec(any::<prop::sample::Index>(), 0..12),
         coming in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
@@ -368,14 +374,14 @@ proptest! {
     ) {
         let views = hosts.iter().zip(1..).map(|((zone, up), number)| {
             let mut view = host(number, zone.map(|zone| format!("z{zone}")).as_deref());
-            view.presence = if *up { Presence::Online } else { Presence::Gone };
+            view.presence = if *up { Presence::Online } else { Presence::Offline };
             view
         });
         let over = if over_hosts { Spread::Hosts } else { Spread::Label("zone".to_owned()) };
         let mut fleet = Fleet::new(Some(over), 20, views.collect());
         let release = fleet.release().id.clone();
         for (at, number) in there.iter().zip(1..) {
-            fleet.serves(number, &release, at.index(hosts.len()));
+            fleet.add_serving_replica(number, &release, at.index(hosts.len()));
         }
         let coming: Vec<usize> = coming.iter().map(|it| it.index(hosts.len())).collect();
         let ids: Vec<HostId> = coming.iter().map(|it| fleet.hosts[*it].host.id.clone()).collect();
@@ -397,7 +403,7 @@ proptest! {
         }
     }
 
-    /// Of any number of replicas on hosts that can take all of them no value gets two more than another.
+    /// If all hosts are eligible, replica counts per value differ by at most one.
     #[test]
     fn values_differ_by_one_at_most(
         hosts in prop::collection::vec(0..4_u8, 1..9),
@@ -427,18 +433,19 @@ fn mixed(change: impl Fn(&mut ServiceSpec)) -> Fleet {
 
 #[test]
 fn a_replica_goes_only_to_a_host_of_its_platform_unless_it_names_the_host() {
-    let of = |platform: &'static str, host: Option<&'static str>| {
+    let with_platform = |platform: &'static str, host: Option<&'static str>| {
         mixed(|spec| {
             spec.container.engine.platform = Some(platform.to_owned());
             spec.placement.host = host.map(str::to_owned);
         })
     };
-    assert_eq!(of("linux/arm64/v8", None).added(), ["h2"]);
-    assert_eq!(of("linux/386", None).added(), ["h1"]);
-    assert_eq!(of("linux/arm64", Some("h1")).added(), ["h1"]);
-    let fleet = of("linux/s390x", None);
-    let why = place(&fleet.world, &fleet.world.services[0], fleet.release(), &fleet.hosts, &[]).why_not();
-    assert!(why.contains("h1 does not run linux/s390x images"), "{why}");
+    assert_eq!(with_platform("linux/arm64/v8", None).added(), ["h2"]);
+    assert_eq!(with_platform("linux/386", None).added(), ["h1"]);
+    assert_eq!(with_platform("linux/arm64", Some("h1")).added(), ["h1"]);
+    let fleet = with_platform("linux/s390x", None);
+    let reason =
+        place(&fleet.world, &fleet.world.services[0], fleet.release(), &fleet.hosts, &[]).failure_reason();
+    assert!(reason.contains("h1 does not run linux/s390x images"), "{reason}");
 }
 
 #[test]
@@ -449,10 +456,11 @@ fn failover_prefers_the_platform_that_an_image_ran_on_and_requires_it_for_a_buil
             .hosts
             .iter_mut()
             .for_each(|it| it.host.facts.docker.as_mut().unwrap().host_access = Some(false));
-        fleet.serves(1, &fleet.release().id.clone(), 1);
-        (fleet.hosts[1].presence, fleet.hosts[1].failed_over) = (Presence::Gone, true);
+        fleet.add_serving_replica(1, &fleet.release().id.clone(), 1);
+        fleet.hosts[1].presence = Presence::Offline;
+        fleet.hosts[1].failed_over = true;
         assert_eq!(fleet.added(), ["h3"], "{image}");
-        fleet.hosts[2].presence = Presence::Gone;
+        fleet.hosts[2].presence = Presence::Offline;
         assert_eq!(fleet.added(), last_resort, "{image}");
     }
 }

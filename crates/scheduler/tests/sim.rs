@@ -1,5 +1,5 @@
-//! Deployments from beginning to end on a made-up host and a virtual clock: what was decided is done, containers become
-//! what they would become, and at each step of the way what people rely on must hold.
+//! End-to-end deployments on a simulated host and a virtual clock. The simulation applies each decision, advances the
+//! containers, and checks invariants at every step.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
@@ -16,13 +16,13 @@ use model::service::{Condition, Order};
 use proptest::prelude::*;
 use scheduler::Presence;
 
-use crate::world::{Fate, Sim, spec};
+use crate::world::{Behavior, Sim, spec};
 
 #[test]
-fn a_first_deployment_starts_services_in_the_order_in_which_they_depend_on_each_other() {
+fn first_deployment_starts_services_in_dependency_order() {
     let mut sim = Sim::new();
-    let db = spec("db:1").checked();
-    let web = spec("web:1").after("db", Condition::Healthy);
+    let db = spec("db:1").with_health_check();
+    let web = spec("web:1").depends_on("db", Condition::Healthy);
     sim.deploy(&[("db", db), ("web", web)]);
     sim.run_until(|sim| sim.count("web") > 0);
     assert!(sim.serving("db") == 1, "web was made before db was healthy");
@@ -34,8 +34,8 @@ fn a_first_deployment_starts_services_in_the_order_in_which_they_depend_on_each_
 #[test]
 fn a_slow_pull_does_not_use_up_the_time_to_become_healthy() {
     let mut sim = Sim::new();
-    sim.fate("large:1", Fate::SlowPull);
-    sim.deploy(&[("web", spec("large:1").checked())]);
+    sim.set_behavior("large:1", Behavior::SlowPull);
+    sim.deploy(&[("web", spec("large:1").with_health_check())]);
     sim.finish();
     assert_eq!(sim.state(), DeploymentState::Done);
 }
@@ -43,14 +43,15 @@ fn a_slow_pull_does_not_use_up_the_time_to_become_healthy() {
 #[test]
 fn dependants_wait_for_a_one_shot_service_and_stay_when_it_fails() {
     let mut sim = Sim::new();
-    sim.fate("job:1", Fate::Job(0));
-    sim.fate("job:2", Fate::Job(3));
-    let project =
-        |job, web| [("job", spec(job).one_shot()), ("web", spec(web).after("job", Condition::Completed))];
-    let began = sim.now();
+    sim.set_behavior("job:1", Behavior::Job(0));
+    sim.set_behavior("job:2", Behavior::Job(3));
+    let project = |job, web| {
+        [("job", spec(job).one_shot()), ("web", spec(web).depends_on("job", Condition::Completed))]
+    };
+    let started_at = sim.now();
     sim.deploy(&project("job:1", "web:1"));
     sim.run_until(|sim| sim.count("web") > 0);
-    assert!(sim.now() - began >= 90_000, "web started before the job completed");
+    assert!(sim.now() - started_at >= 90_000, "web started before the job completed");
     sim.finish();
     assert_eq!(sim.state(), DeploymentState::Done);
 
@@ -62,11 +63,11 @@ fn dependants_wait_for_a_one_shot_service_and_stay_when_it_fails() {
 }
 
 #[test]
-fn an_update_replaces_one_replica_at_a_time_and_there_are_never_fewer_than_before() {
+fn update_replaces_one_replica_at_a_time_without_losing_capacity() {
     let mut sim = Sim::new();
-    sim.deploy(&[("web", spec("web:1").times(3).checked())]);
+    sim.deploy(&[("web", spec("web:1").replicas(3).with_health_check())]);
     sim.finish();
-    sim.deploy(&[("web", spec("web:2").times(3).checked())]);
+    sim.deploy(&[("web", spec("web:2").replicas(3).with_health_check())]);
     sim.watch(|sim| {
         assert!(sim.serving("web") >= 3, "fewer than before");
         assert!(sim.count("web") <= 4, "more than one at a time");
@@ -87,7 +88,7 @@ fn a_deployment_is_done_only_when_the_replaced_replica_is_gone() {
 }
 
 #[test]
-fn stop_first_never_has_two_of_a_number_at_a_time() {
+fn stop_first_never_runs_two_copies_of_a_replica() {
     let mut sim = Sim::new();
     sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);
     sim.finish();
@@ -98,27 +99,27 @@ fn stop_first_never_has_two_of_a_number_at_a_time() {
 }
 
 #[test]
-fn stop_first_stops_nothing_before_the_next_one_is_made_and_then_one_at_a_time() {
+fn stop_first_creates_successor_before_stopping_one_at_a_time() {
     let mut sim = Sim::new();
-    sim.deploy(&[("db", spec("db:1").order(Order::StopFirst).times(3).checked())]);
+    sim.deploy(&[("db", spec("db:1").order(Order::StopFirst).replicas(3).with_health_check())]);
     sim.finish();
-    sim.deploy(&[("db", spec("db:2").order(Order::StopFirst).times(3).checked())]);
+    sim.deploy(&[("db", spec("db:2").order(Order::StopFirst).replicas(3).with_health_check())]);
     sim.watch(|sim| {
         assert!(sim.serving("db") >= 2, "more than one at a time");
-        assert!(sim.serving("db") == 3 || sim.made("db", "db:2") > 0, "one stops before the next is made");
+        assert!(sim.serving("db") == 3 || sim.created("db", "db:2") > 0, "one stops before the next is made");
     });
     sim.finish();
-    assert_eq!((sim.state(), sim.made("db", "db:2")), (DeploymentState::Done, 3));
+    assert_eq!((sim.state(), sim.created("db", "db:2")), (DeploymentState::Done, 3));
 }
 
 #[test]
-fn with_stop_first_too_a_release_that_cannot_be_made_stops_nothing() {
-    for fate in [Fate::NoImage, Fate::Silent] {
+fn stop_first_stops_nothing_if_new_container_cannot_be_created() {
+    for fate in [Behavior::NoImage, Behavior::Silent] {
         let mut sim = Sim::new();
         sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);
         sim.finish();
         let before = sim.ids("db");
-        sim.fate("db:2", fate);
+        sim.set_behavior("db:2", fate);
         sim.deploy(&[("db", spec("db:2").order(Order::StopFirst))]);
         sim.watch(move |sim| assert_eq!(sim.serving("db"), 1, "{fate:?}: the old release does not serve"));
         sim.finish();
@@ -127,13 +128,15 @@ fn with_stop_first_too_a_release_that_cannot_be_made_stops_nothing() {
 }
 
 #[test]
-fn a_bad_release_goes_back_with_its_reason_and_the_old_one_serves_all_the_time() {
-    for fate in [Fate::NoImage, Fate::NeverHealthy, Fate::Exits, Fate::Unhealthy, Fate::Silent] {
+fn bad_release_rolls_back_while_old_one_keeps_serving() {
+    for fate in
+        [Behavior::NoImage, Behavior::NeverHealthy, Behavior::Exits, Behavior::Unhealthy, Behavior::Silent]
+    {
         let mut sim = Sim::new();
-        sim.deploy(&[("web", spec("web:1").times(2).checked())]);
+        sim.deploy(&[("web", spec("web:1").replicas(2).with_health_check())]);
         sim.finish();
-        sim.fate("web:2", fate);
-        sim.deploy(&[("web", spec("web:2").times(2).checked())]);
+        sim.set_behavior("web:2", fate);
+        sim.deploy(&[("web", spec("web:2").replicas(2).with_health_check())]);
         sim.watch(move |sim| assert_eq!(sim.serving("web"), 2, "{fate:?}: the old release does not serve"));
         sim.finish();
         assert_eq!(sim.state(), DeploymentState::RolledBack, "{fate:?}");
@@ -147,48 +150,48 @@ fn a_bad_release_with_stop_first_brings_the_old_one_back() {
     let mut sim = Sim::new();
     sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);
     sim.finish();
-    sim.fate("db:2", Fate::Exits);
+    sim.set_behavior("db:2", Behavior::Exits);
     sim.deploy(&[("db", spec("db:2").order(Order::StopFirst))]);
     sim.finish();
     assert_eq!((sim.state(), sim.images("db")), (DeploymentState::RolledBack, vec!["db:1".to_owned()]));
 }
 
 #[test]
-fn one_bad_service_takes_all_of_its_deployment_back() {
+fn one_failed_service_rolls_back_the_whole_deployment() {
     let mut sim = Sim::new();
-    sim.deploy(&[("a", spec("a:1")), ("b", spec("b:1").after("a", Condition::Started))]);
+    sim.deploy(&[("a", spec("a:1")), ("b", spec("b:1").depends_on("a", Condition::Started))]);
     sim.finish();
-    sim.fate("b:2", Fate::NoImage);
-    sim.deploy(&[("a", spec("a:2")), ("b", spec("b:2").after("a", Condition::Started))]);
+    sim.set_behavior("b:2", Behavior::NoImage);
+    sim.deploy(&[("a", spec("a:2")), ("b", spec("b:2").depends_on("a", Condition::Started))]);
     sim.finish();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
     assert_eq!((sim.images("a"), sim.images("b")), (vec!["a:1".to_owned()], vec!["b:1".to_owned()]));
 }
 
 #[test]
-fn another_count_touches_no_replica_that_stays() {
+fn scaling_leaves_remaining_replicas_untouched() {
     let mut sim = Sim::new();
-    sim.deploy(&[("web", spec("web:1").times(2))]);
+    sim.deploy(&[("web", spec("web:1").replicas(2))]);
     sim.finish();
     let before = sim.ids("web");
-    sim.deploy(&[("web", spec("web:1").times(4))]);
+    sim.deploy(&[("web", spec("web:1").replicas(4))]);
     sim.finish();
     assert_eq!(sim.serving("web"), 4);
     assert!(before.iter().all(|id| sim.ids("web").contains(id)));
-    sim.deploy(&[("web", spec("web:1").times(1))]);
+    sim.deploy(&[("web", spec("web:1").replicas(1))]);
     sim.finish();
     assert_eq!(sim.ids("web"), before[..1]);
 }
 
 #[test]
-fn going_back_from_more_replicas_that_do_not_work_is_over_when_they_are_gone() {
-    for fate in [Fate::NoImage, Fate::Exits, Fate::Silent] {
+fn failed_scale_up_rolls_back_once_new_replicas_are_removed() {
+    for fate in [Behavior::NoImage, Behavior::Exits, Behavior::Silent] {
         let mut sim = Sim::new();
-        sim.deploy(&[("web", spec("web:1").times(2))]);
+        sim.deploy(&[("web", spec("web:1").replicas(2))]);
         sim.finish();
         let before = sim.ids("web");
-        sim.fate("web:1", fate);
-        sim.deploy(&[("web", spec("web:1").times(4))]);
+        sim.set_behavior("web:1", fate);
+        sim.deploy(&[("web", spec("web:1").replicas(4))]);
         sim.finish();
         assert_eq!((sim.state(), sim.ids("web")), (DeploymentState::RolledBack, before), "{fate:?}");
         assert!(!sim.reason().contains("not fully rolled back"), "{fate:?}: {}", sim.reason());
@@ -196,7 +199,7 @@ fn going_back_from_more_replicas_that_do_not_work_is_over_when_they_are_gone() {
 }
 
 #[test]
-fn a_service_that_is_not_named_any_more_goes() {
+fn service_omitted_from_deployment_is_removed() {
     let mut sim = Sim::new();
     sim.deploy(&[("a", spec("a:1")), ("b", spec("b:1"))]);
     sim.finish();
@@ -213,13 +216,13 @@ fn a_port_passes_to_a_renamed_service_without_being_opened_twice() {
     sim.deploy(&[("b", spec("web:1").port(8080, 80))]);
     sim.watch(|sim| assert_eq!(sim.desired().routes.len(), 1));
     sim.finish();
-    assert_eq!((sim.state(), sim.leads(8080)), (DeploymentState::Done, true));
+    assert_eq!((sim.state(), sim.has_upstreams(8080)), (DeploymentState::Done, true));
 }
 
 #[test]
-fn a_deployment_onto_no_host_says_why_and_goes_back() {
+fn deployment_without_eligible_host_rolls_back_with_reason() {
     let mut sim = Sim::new();
-    sim.presence(Presence::Gone);
+    sim.presence(Presence::Offline);
     sim.deploy(&[("web", spec("web:1"))]);
     sim.finish();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
@@ -227,11 +230,11 @@ fn a_deployment_onto_no_host_says_why_and_goes_back() {
 }
 
 #[test]
-fn a_deployment_whose_host_is_gone_ends_and_says_so() {
+fn deployment_rolls_back_when_its_host_goes_offline() {
     let mut sim = Sim::new();
     sim.deploy(&[("web", spec("web:1"))]);
     sim.steps(1);
-    sim.presence(Presence::Gone);
+    sim.presence(Presence::Offline);
     sim.end();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
     assert_eq!(sim.reason(), "web: the host h1 of replica 1 is offline");
@@ -241,13 +244,13 @@ fn a_deployment_whose_host_is_gone_ends_and_says_so() {
 }
 
 #[test]
-fn a_deployment_onto_a_host_whose_engine_does_not_answer_says_so_and_goes_back() {
+fn deployment_rolls_back_when_engine_is_unreachable() {
     let mut sim = Sim::new();
     sim.deploy(&[("web", spec("web:1"))]);
     sim.finish();
     sim.engine_down(true);
     sim.deploy(&[("web", spec("web:2"))]);
-    // Longer than a replica may take.
+    // Longer than a replica's deadline.
     sim.steps(300);
     sim.engine_down(false);
     sim.finish();
@@ -257,12 +260,12 @@ fn a_deployment_onto_a_host_whose_engine_does_not_answer_says_so_and_goes_back()
 }
 
 #[test]
-fn what_serves_on_a_host_that_is_gone_is_not_given_up_for_what_cannot_start_there() {
+fn stop_first_keeps_replica_on_offline_host() {
     let mut sim = Sim::new();
     sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);
     sim.finish();
     let before = sim.ids("db");
-    sim.presence(Presence::Gone);
+    sim.presence(Presence::Offline);
     sim.deploy(&[("db", spec("db:2").order(Order::StopFirst))]);
     sim.finish();
     assert_eq!((sim.state(), sim.ids("db")), (DeploymentState::RolledBack, before));
@@ -270,15 +273,15 @@ fn what_serves_on_a_host_that_is_gone_is_not_given_up_for_what_cannot_start_ther
 }
 
 #[test]
-fn going_back_ends_without_a_host_that_is_gone_and_the_rest_comes_when_it_is_there_again() {
+fn rollback_ends_without_offline_host_and_completes_on_its_return() {
     let mut sim = Sim::new();
-    let web = || spec("web:1").after("db", Condition::Healthy).order(Order::StopFirst);
+    let web = || spec("web:1").depends_on("db", Condition::Healthy).order(Order::StopFirst);
     sim.deploy(&[("db", spec("db:1").order(Order::StopFirst)), ("web", web())]);
     sim.finish();
     let before = sim.ids("db");
     sim.deploy(&[("db", spec("db:2").order(Order::StopFirst)), ("web", web())]);
     sim.run_until(|sim| sim.phase(&before[0]) == Phase::Removing);
-    sim.presence(Presence::Gone);
+    sim.presence(Presence::Offline);
     sim.end();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
     assert!(sim.reason().contains("; db was not fully rolled back: "), "{}", sim.reason());
@@ -288,24 +291,24 @@ fn going_back_ends_without_a_host_that_is_gone_and_the_rest_comes_when_it_is_the
 }
 
 #[test]
-fn going_back_to_what_does_not_work_any_more_ends_as_well() {
+fn rollback_to_broken_release_still_ends() {
     let mut sim = Sim::new();
     sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);
     sim.finish();
     sim.deploy(&[("db", spec("db:2").order(Order::StopFirst))]);
-    sim.fate("db:1", Fate::NoImage);
-    sim.fate("db:2", Fate::Exits);
+    sim.set_behavior("db:1", Behavior::NoImage);
+    sim.set_behavior("db:2", Behavior::Exits);
     sim.end();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
     assert!(sim.reason().contains("; db was not fully rolled back: it failed to start"), "{}", sim.reason());
 }
 
 #[test]
-fn what_is_removed_does_not_wait_for_a_host_that_is_gone() {
+fn removal_does_not_wait_for_offline_host() {
     let mut sim = Sim::new();
     sim.deploy(&[("a", spec("a:1")), ("b", spec("b:1"))]);
     sim.finish();
-    sim.presence(Presence::Gone);
+    sim.presence(Presence::Offline);
     sim.deploy(&[]);
     sim.end();
     assert_eq!(sim.state(), DeploymentState::Done);
@@ -315,7 +318,7 @@ fn what_is_removed_does_not_wait_for_a_host_that_is_gone() {
 }
 
 #[test]
-fn off_4_a_server_that_starts_waits_for_hosts_before_it_decides_without_them() {
+fn off_4_starting_server_waits_for_hosts_to_reconnect() {
     let mut sim = Sim::new();
     sim.presence(Presence::Awaited);
     sim.deploy(&[("web", spec("web:1"))]);
@@ -326,41 +329,42 @@ fn off_4_a_server_that_starts_waits_for_hosts_before_it_decides_without_them() {
 }
 
 #[test]
-fn names_and_ports_never_lead_to_a_replica_that_leaves_or_is_not_ready() {
+fn dns_and_routes_point_only_to_serving_replicas() {
     let mut sim = Sim::new();
-    sim.deploy(&[("web", spec("web:1").checked().port(8080, 80))]);
+    sim.deploy(&[("web", spec("web:1").with_health_check().port(8080, 80))]);
     sim.finish();
-    sim.deploy(&[("web", spec("web:2").checked().port(8080, 80))]);
+    sim.deploy(&[("web", spec("web:2").with_health_check().port(8080, 80))]);
     sim.watch(|sim| {
         let state = sim.desired();
-        let led: Vec<_> = state.routes.iter().flat_map(|it| &it.upstreams).map(|it| &it.replica_id).collect();
-        assert!((1..=2).contains(&led.len()), "the port leads nowhere");
-        assert!(led.iter().all(|id| sim.phase(id) == Phase::Serving));
+        let upstreams: Vec<_> =
+            state.routes.iter().flat_map(|it| &it.upstreams).map(|it| &it.replica_id).collect();
+        assert!((1..=2).contains(&upstreams.len()), "the port leads nowhere");
+        assert!(upstreams.iter().all(|id| sim.phase(id) == Phase::Serving));
         let names: Vec<_> = state.dns.records.iter().filter(|it| it.name == "web").collect();
-        assert_eq!((names.len(), names[0].values.len()), (1, led.len()));
+        assert_eq!((names.len(), names[0].values.len()), (1, upstreams.len()));
     });
     sim.finish();
 }
 
 #[test]
-fn what_is_replaced_is_stopped_when_its_host_says_that_nothing_leads_to_it_any_more() {
+fn replaced_replica_stops_after_host_confirms_drain() {
     let drains = |sim: &Sim| sim.in_phase(Phase::Draining) == 1;
-    for (answers, least, most) in [(true, 2_000, 3_000), (false, 9_000, 11_000)] {
+    for (acknowledges, min_ms, max_ms) in [(true, 2_000, 3_000), (false, 9_000, 11_000)] {
         let mut sim = Sim::new();
         sim.deploy(&[("web", spec("web:1").port(8080, 80))]);
         sim.finish();
-        sim.answers(answers);
+        sim.acknowledges(acknowledges);
         sim.deploy(&[("web", spec("web:2").port(8080, 80))]);
         sim.run_until(drains);
-        let begun = sim.now();
+        let start_time = sim.now();
         sim.run_until(|sim| !drains(sim));
-        let took = sim.now() - begun;
-        assert!((least..=most).contains(&took), "answers: {answers}, {took} ms");
+        let elapsed = sim.now() - start_time;
+        assert!((min_ms..=max_ms).contains(&elapsed), "answers: {acknowledges}, {elapsed} ms");
     }
 }
 
 #[test]
-fn off_4_what_is_drained_when_a_server_starts_is_stopped_when_its_host_was_heard() {
+fn off_4_draining_replica_waits_for_its_host_after_server_start() {
     let mut sim = Sim::new();
     sim.deploy(&[("web", spec("web:1").port(8080, 80))]);
     sim.finish();
@@ -371,13 +375,13 @@ fn off_4_what_is_drained_when_a_server_starts_is_stopped_when_its_host_was_heard
         sim.steps(1);
         assert_eq!((sim.in_phase(Phase::Draining), sim.in_phase(Phase::Removing)), (1, 0));
     }
-    sim.presence(Presence::Gone);
+    sim.presence(Presence::Offline);
     sim.steps(1);
     assert_eq!((sim.in_phase(Phase::Draining), sim.in_phase(Phase::Removing)), (0, 1));
 }
 
 #[test]
-fn the_one_before_serves_until_it_is_known_that_new_ports_can_be_opened() {
+fn old_replica_serves_until_new_ports_are_confirmed() {
     let cases = [("web:1", Order::StartFirst), ("web:2", Order::StartFirst), ("web:2", Order::StopFirst)];
     for (image, order) in cases {
         let mut sim = Sim::new();
@@ -386,11 +390,11 @@ fn the_one_before_serves_until_it_is_known_that_new_ports_can_be_opened() {
         let before = sim.ids("web");
         sim.deploy(&[("web", spec(image).order(order).port(8090, 80))]);
         sim.steps(1);
-        sim.taken(8090);
+        sim.occupy_port(8090);
         let old = before[0].clone();
         sim.watch(move |sim| {
             assert_eq!(sim.phase(&old), Phase::Serving, "the old one goes");
-            assert!(sim.leads(8080), "{image}: nobody answers on the port that was open before");
+            assert!(sim.has_upstreams(8080), "{image}: nobody answers on the port that was open before");
         });
         sim.finish();
         assert_eq!((sim.state(), sim.ids("web")), (DeploymentState::RolledBack, before), "{image}");
@@ -399,84 +403,84 @@ fn the_one_before_serves_until_it_is_known_that_new_ports_can_be_opened() {
 }
 
 #[test]
-fn new_ports_are_open_when_their_host_has_applied_them_and_not_after_a_time() {
-    for answers in [true, false] {
+fn new_ports_wait_for_host_acknowledgement() {
+    for acknowledges in [true, false] {
         let mut sim = Sim::new();
         sim.deploy(&[("web", spec("web:1").port(8080, 80))]);
         sim.finish();
         sim.deploy(&[("web", spec("web:1").port(8090, 80))]);
-        sim.answers(answers);
-        let begun = sim.now();
+        sim.acknowledges(acknowledges);
+        let start_time = sim.now();
         sim.end();
         assert_eq!(sim.state(), DeploymentState::Done);
-        let took = sim.now() - begun;
-        // A host that says nothing is not waited for without end.
+        let elapsed = sim.now() - start_time;
+        // The wait for an unresponsive host times out.
         assert!(
-            if answers { took < 1_000 } else { (10_000..15_000).contains(&took) },
-            "{answers}: {took} ms"
+            if acknowledges { elapsed < 1_000 } else { (10_000..15_000).contains(&elapsed) },
+            "{acknowledges}: {elapsed} ms"
         );
     }
 }
 
 #[test]
-fn what_is_done_is_reached_through_its_ports_and_a_silent_host_is_not_waited_for_without_end() {
-    for answers in [true, false] {
+fn deployment_waits_for_routes_until_timeout() {
+    for acknowledges in [true, false] {
         let mut sim = Sim::new();
-        let page = |image| spec(image).checked().order(Order::StopFirst).port(8080, 80);
+        let page = |image| spec(image).with_health_check().order(Order::StopFirst).port(8080, 80);
         sim.deploy(&[("web", page("web:1"))]);
         sim.finish();
         sim.deploy(&[("web", page("web:2"))]);
         sim.steps(1);
-        sim.answers(answers);
-        let begun = sim.now();
+        sim.acknowledges(acknowledges);
+        let start_time = sim.now();
         sim.end();
         assert_eq!(sim.state(), DeploymentState::Done);
-        let led: Vec<_> = sim.applied_routes().into_values().flatten().collect();
-        assert_eq!(led == sim.ids("web"), answers);
-        let took = sim.now() - begun;
-        assert_eq!(took < 10_000, answers, "{answers}: {took} ms");
+        let upstreams: Vec<_> = sim.applied_routes().into_values().flatten().collect();
+        assert_eq!(upstreams == sim.ids("web"), acknowledges);
+        let elapsed = sim.now() - start_time;
+        assert_eq!(elapsed < 10_000, acknowledges, "{acknowledges}: {elapsed} ms");
     }
 }
 
 #[test]
-fn a_port_that_a_busy_host_tries_late_fails_its_deployment_all_the_same() {
+fn late_port_conflict_still_fails_the_deployment() {
     let mut sim = Sim::new();
     sim.deploy(&[("web", spec("web:1").port(8080, 80))]);
     sim.finish();
     let before = sim.ids("web");
-    sim.answers(false);
+    sim.acknowledges(false);
     sim.deploy(&[("web", spec("web:2").port(8090, 80))]);
     sim.steps(32);
-    sim.taken(8090);
-    sim.answers(true);
+    sim.occupy_port(8090);
+    sim.acknowledges(true);
     sim.finish();
     assert_eq!((sim.state(), sim.ids("web")), (DeploymentState::RolledBack, before));
 }
 
 proptest! {
-    /// Whatever is deployed over whatever, and whatever fails: it comes to an end, what serves is one release of each
-    /// service, and as many as it wants.
+    /// Any sequence of deployments and failures terminates, with each service serving one release at its desired
+    /// replica count.
     #[test]
-    fn every_history_comes_to_rest(
+    fn every_deployment_sequence_converges(
         steps in proptest::collection::vec((0..3usize, 1..4u32, 0..8u8, any::<bool>(), 0..40u32), 1..6),
     ) {
         let mut sim = Sim::new();
         for (number, (service, count, fate, stop_first, hurry)) in steps.into_iter().enumerate() {
             let names = ["a", "b", "c"];
             let image = format!("x:{number}");
-            if let Some(fate) = Fate::of(fate) {
-                sim.fate(&image, fate);
+            if let Some(fate) = Behavior::from_index(fate) {
+                sim.set_behavior(&image, fate);
             }
             let order = if stop_first { Order::StopFirst } else { Order::StartFirst };
-            let changed = spec(&image).times(count).order(order).checked();
+            let changed = spec(&image).replicas(count).order(order).with_health_check();
             let mut wish: Vec<_> = sim.current();
             wish.retain(|(name, _)| *name != names[service]);
             wish.push((names[service], changed));
             sim.deploy(&wish);
-            // The next deployment may come before this one is over.
+            // The next deployment may start before this one has finished.
             sim.steps(hurry);
         }
         sim.finish();
-        sim.assert_at_rest();
+        sim.assert_converged();
     }
 }

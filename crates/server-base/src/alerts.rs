@@ -1,5 +1,5 @@
-//! Alerts on the leader. A feature gives [`watch`] a function that lists what is wrong now; `notifier` queues the
-//! messages in the webhook outbox. All state is in the database, and `model::alert` makes the decisions.
+//! Alert evaluation on the leader. A feature passes `watch` a function that lists the current conditions; `notifier`
+//! queues the messages in the webhook outbox. All state is in the database, and `model::alert` makes the decisions.
 
 mod channels;
 pub(crate) mod notifier;
@@ -17,11 +17,11 @@ use utoipa_axum::router::OpenApiRouter;
 use crate::clock;
 use crate::http::context::Context;
 
-/// The shortest time between two evaluations of a source, and how often the settings are read.
+/// Minimum interval between evaluations of a source, and the polling interval for rule settings.
 const MIN_PERIOD: Duration = Duration::from_secs(1);
 const MAX_PERIOD: Duration = Duration::from_secs(30);
-/// A source rests this many seconds for each second of its evaluation after the first, which bounds its load.
-const REST: u32 = 20;
+/// A source pauses this many seconds for each second of evaluation time beyond the first, which bounds its load.
+const COOLDOWN_FACTOR: u32 = 20;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     routes::router().merge(channels::router())
@@ -46,19 +46,21 @@ where
                 watched_since = None;
                 continue;
             };
-            if last.0.elapsed() < period(&rules, own).max(last.1.saturating_mul(REST).min(MAX_PERIOD * 10)) {
+            if last.0.elapsed()
+                < period(&rules, own).max(last.1.saturating_mul(COOLDOWN_FACTOR).min(MAX_PERIOD * 10))
+            {
                 continue;
             }
-            let begun = Instant::now();
+            let started = Instant::now();
             let is_enabled = own.iter().any(|rule| rules.is_enabled(*rule));
-            let found =
+            let conditions =
                 if is_enabled { evaluate().await.map_err(|error| error.to_string()) } else { Ok(Vec::new()) };
-            last = (Instant::now(), begun.elapsed().saturating_sub(MIN_PERIOD));
+            last = (Instant::now(), started.elapsed().saturating_sub(MIN_PERIOD));
             let since = *watched_since.get_or_insert_with(clock::now);
-            let applied = match found {
-                Ok(found) => {
-                    apply(&context, own, (&found[..], &rules), since).await.map_err(|error| error.to_string())
-                }
+            let applied = match conditions {
+                Ok(conditions) => apply(&context, own, (&conditions[..], &rules), since)
+                    .await
+                    .map_err(|error| error.to_string()),
                 Err(error) => Err(error),
             };
             if let Err(error) = applied {

@@ -1,4 +1,4 @@
-//! /api/v1/audit: who changed what, as pages and as a file.
+//! /api/v1/audit: paginated listing and export of the audit log.
 
 use agent_config::redact::{MASK, redact_message};
 use api::audit::{AuditActor, AuditFilter, AuditItem, AuditPage};
@@ -19,14 +19,14 @@ use crate::http::problem::ApiError;
 use crate::http::request::Parameters;
 
 const FILTER: [&str; 6] = ["q", "actor", "action", "object", "since", "until"];
-/// Longer texts are refused.
+/// Maximum length of a filter value, in bytes.
 const MAX_TEXT: usize = 256;
 const MAX_WORDS: usize = 12;
 const MAX_SEARCH: usize = 4096;
 /// The keys that [`mask`] changes.
 const MASKED: &[&str] = &["hash", "message", "description", "command", "dump_command", "restore_command"];
-/// Entries that are read at once for a file.
-const PIECE: u32 = 500;
+/// Number of entries read per query during an export.
+const EXPORT_BATCH_SIZE: u32 = 500;
 
 /// Lists audit log entries, newest first.
 #[utoipa::path(get, path = "/audit", operation_id = "list_audit", tag = "access",
@@ -94,49 +94,56 @@ pub(super) async fn export(
     caller.require(Role::Admin)?;
     let parameters = parameters.only(&[&FILTER[..], &["format"]].concat())?;
     let query = query(&parameters)?;
-    let format = parameters.parse("format", "csv or ndjson", Format::parse)?.unwrap_or(Format::Lines);
+    let format = parameters.parse("format", "csv or ndjson", Format::parse)?.unwrap_or(Format::Ndjson);
     let (media, name) = match format {
         Format::Csv => ("text/csv; charset=utf-8; header=present", "audit.csv"),
-        Format::Lines => ("application/x-ndjson", "audit.ndjson"),
+        Format::Ndjson => ("application/x-ndjson", "audit.ndjson"),
     };
     let disposition = format!("attachment; filename=\"{name}\"");
-    let pieces = pieces(context.store.clone(), query, format);
+    let chunks = export_stream(context.store.clone(), query, format);
     let headers = [(header::CONTENT_TYPE, media.to_owned()), (header::CONTENT_DISPOSITION, disposition)];
-    Ok((headers, Body::from_stream(pieces)).into_response())
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     Csv,
-    Lines,
+    Ndjson,
 }
 
 impl Format {
     fn parse(text: &str) -> Option<Self> {
         match text {
             "csv" => Some(Self::Csv),
-            "ndjson" => Some(Self::Lines),
+            "ndjson" => Some(Self::Ndjson),
             _ => None,
         }
     }
 }
 
-/// The file in pieces, so that a long trail is never in memory as a whole.
-fn pieces(store: Store, query: AuditQuery, format: Format) -> impl Stream<Item = Result<Bytes, StoreError>> {
+/// Streams the export in batches, so that a long audit log is never fully in memory.
+fn export_stream(
+    store: Store,
+    query: AuditQuery,
+    format: Format,
+) -> impl Stream<Item = Result<Bytes, StoreError>> {
     let head = match format {
         // Without the byte order mark, Excel reads the file in a legacy code page.
         Format::Csv => "\u{feff}id,at,actor_kind,actor,address,action,object,before,after\r\n",
-        Format::Lines => "",
+        Format::Ndjson => "",
     };
     let start = (Some(0), head.to_owned());
     futures_util::stream::unfold(start, move |(after, mut text)| {
         let (store, query) = (store.clone(), query.clone());
         async move {
-            let records = match store.audit(query, AuditOrder::OldestAfter(after?), PIECE).await {
+            let records = match store.audit(query, AuditOrder::OldestAfter(after?), EXPORT_BATCH_SIZE).await {
                 Ok(records) => records,
                 Err(error) => return Some((Err(error), (None, String::new()))),
             };
-            let next = records.last().map(|record| record.id).filter(|_| records.len() == PIECE as usize);
+            let next = records
+                .last()
+                .map(|record| record.id)
+                .filter(|_| records.len() == EXPORT_BATCH_SIZE as usize);
             records.into_iter().for_each(|record| text.push_str(&line(item(record), format)));
             Some((Ok(Bytes::from(text)), (next, String::new())))
         }
@@ -145,7 +152,7 @@ fn pieces(store: Store, query: AuditQuery, format: Format) -> impl Stream<Item =
 
 fn line(item: AuditItem, format: Format) -> String {
     match format {
-        Format::Lines => serde_json::to_string(&item).unwrap_or_default() + "\n",
+        Format::Ndjson => serde_json::to_string(&item).unwrap_or_default() + "\n",
         Format::Csv => {
             let AuditItem { id, at, actor, address, action, object, before, after } = item;
             let json =
@@ -156,7 +163,7 @@ fn line(item: AuditItem, format: Format) -> String {
     }
 }
 
-/// A field as RFC 4180 has it. One that a spreadsheet would take for a formula gets an apostrophe before it.
+/// Escapes a field according to RFC 4180. Prefixes an apostrophe if a spreadsheet would read it as a formula.
 fn csv(field: &str) -> String {
     let guard = if field.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
     let text = format!("{guard}{field}");
@@ -170,7 +177,7 @@ fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
         }
         other => Ok(other.map(str::to_owned)),
     };
-    let moment = |name: &str| {
+    let timestamp = |name: &str| {
         parameters.parse(name, "a timestamp such as 2026-11-30T03:04:05Z", |text| -> Option<UnixMillis> {
             clock::parse(text)
         })
@@ -183,8 +190,8 @@ fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
         actor: text("actor")?,
         action: text("action")?,
         object: text("object")?,
-        since: moment("since")?,
-        until: moment("until")?,
+        since: timestamp("since")?,
+        until: timestamp("until")?,
         scope: None,
         words: words.unwrap_or_default(),
         masked: &[],
@@ -210,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_is_quoted_where_it_must_be_and_is_no_formula() {
+    fn csv_fields_are_quoted_and_formulas_escaped() {
         assert_eq!(csv("user/admin"), "user/admin");
         assert_eq!(csv("a,\"b\"\n"), "\"a,\"\"b\"\"\n\"");
         assert_eq!(csv("=1+1"), "'=1+1");

@@ -1,5 +1,5 @@
-//! People: passwords, sessions, the CSRF token that goes with a cookie, and how often one may try.
-//! Agents' credentials are not here: see `opamp::credentials`.
+//! User authentication: passwords, sessions, CSRF tokens and login throttling. For agent credentials, see
+//! `opamp::credentials`.
 
 mod access;
 mod origin;
@@ -11,8 +11,8 @@ pub(crate) mod task;
 mod throttle;
 
 pub use access::Access;
-pub use origin::is_foreign;
-pub use password::{HashError, Hashing, Passwords, Verdict, hash as hash_password};
+pub use origin::is_cross_origin;
+pub use password::{HashError, HashOutcome, PasswordCheck, Passwords, hash as hash_password};
 pub use routes::scope::{scope_from_api, scope_to_api};
-pub use session::{COOKIE, CSRF_HEADER, Presented, SessionSecret};
+pub use session::{COOKIE, CSRF_HEADER, PresentedSecret, SessionSecret};
 pub use throttle::LoginThrottle;

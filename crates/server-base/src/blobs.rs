@@ -61,28 +61,28 @@ pub(super) async fn put(
         ));
     }
     let sealed =
-        context.sealer.seal(&sealed_as(&sha256), &content).map_err(|error| ApiError::internal(&error))?;
+        context.sealer.seal(&seal_name(&sha256), &content).map_err(|error| ApiError::internal(&error))?;
     context.store.put_content(sha256, sealed, clock::now()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// The name that a blob is sealed under.
-pub fn sealed_as(sha256: &str) -> String {
+pub fn seal_name(sha256: &str) -> String {
     format!("blob/{sha256}")
 }
 
 /// How long an uploaded blob waits for a release to refer to it.
-const UNUSED_UPLOAD: Duration = Duration::from_hours(24);
+const UNUSED_UPLOAD_TTL: Duration = Duration::from_hours(24);
 
 /// Deletes unused uploads every ten minutes.
 pub(super) async fn expire(store: Store) {
-    let mut turns = crate::tasks::every(Duration::from_secs(600));
+    let mut ticks = crate::tasks::every(Duration::from_secs(600));
     loop {
-        match store.expire_content(clock::now().before(UNUSED_UPLOAD)).await {
+        match store.expire_content(clock::now().before(UNUSED_UPLOAD_TTL)).await {
             Ok(0) => {}
             Ok(_) => continue,
             Err(error) => tracing::warn!(%error, "failed to delete unused uploads"),
         }
-        turns.tick().await;
+        ticks.tick().await;
     }
 }

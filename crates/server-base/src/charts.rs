@@ -63,7 +63,7 @@ impl<V: Copy + Send + Serialize + DeserializeOwned> Chart<V> {
         Self { name, state: Mutex::new(State { series: BTreeMap::new(), unsaved: None }) }
     }
 
-    /// Reads the stored points, retrying until the store answers. Call it before the first sample.
+    /// Loads the stored points, retrying until the store responds. Call it before the first sample.
     pub async fn load(&self, store: &Store) {
         let batches = loop {
             match store.chart_batches(self.name).await {

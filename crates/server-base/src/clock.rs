@@ -1,26 +1,26 @@
-//! The wall clock, and how its moments are written in the API: RFC 3339, UTC, milliseconds.
+//! The wall clock and the API's timestamp format: RFC 3339, UTC, with milliseconds.
 
 use model::UnixMillis;
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// Now.
+/// Returns the current time.
 pub fn now() -> UnixMillis {
     millis(OffsetDateTime::now_utc())
 }
 
-/// A moment of another type, to the millisecond.
+/// Converts to Unix milliseconds.
 pub fn millis(at: OffsetDateTime) -> UnixMillis {
     UnixMillis(i64::try_from(at.unix_timestamp_nanos() / 1_000_000).unwrap_or(i64::MAX))
 }
 
-/// A moment of the system's clock.
-pub fn of_system(at: std::time::SystemTime) -> UnixMillis {
+/// Converts a `SystemTime` to Unix milliseconds.
+pub fn from_system_time(at: std::time::SystemTime) -> UnixMillis {
     millis(OffsetDateTime::from(at))
 }
 
-/// `2026-11-30T03:04:05.678Z`. What lies outside the years that can be written ends at their edge.
+/// Formats a time as `2026-11-30T03:04:05.678Z`, clamped to the years 1 to 9999.
 pub fn rfc3339(at: UnixMillis) -> String {
     let format = format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
     let at = at.0.clamp(-62_135_596_800_000, 253_402_300_799_999);
@@ -30,20 +30,20 @@ pub fn rfc3339(at: UnixMillis) -> String {
         .unwrap_or_default()
 }
 
-/// A moment in microseconds since 1970: `2026-11-30T03:04:05.678901Z`.
+/// Formats Unix microseconds as `2026-11-30T03:04:05.678901Z`.
 pub fn rfc3339_micros(at_us: u64) -> String {
     let whole = rfc3339(UnixMillis(i64::try_from(at_us / 1000).unwrap_or(i64::MAX)));
     format!("{}{:03}Z", whole.trim_end_matches('Z'), at_us % 1000)
 }
 
-/// Reads what [`rfc3339`] writes, and any other form that RFC 3339 allows.
+/// Parses an RFC 3339 timestamp.
 pub fn parse(text: &str) -> Option<UnixMillis> {
     OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339).ok().map(millis)
 }
 
-/// Reads a duration of whole seconds, such as `90s`, `1m30s` or `30d`; a bare number is 0 only.
+/// Parses a duration of whole seconds, such as `90s`, `1m30s` or `30d`. Only 0 may omit the unit.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    // A century is "for ever" by any other name, and keeps sums of moments in range.
+    // A century is effectively unlimited, and keeps timestamp arithmetic in range.
     model::duration::parse(text).filter(|it| it.subsec_nanos() == 0 && it.as_secs() <= 100 * 366 * 86_400)
 }
 
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_reads_as_utc_with_milliseconds_and_never_fails() {
+    fn formats_as_utc_milliseconds_and_clamps() {
         assert_eq!(rfc3339(UnixMillis(1_764_471_845_078)), "2025-11-30T03:04:05.078Z");
         assert_eq!(parse("2025-11-30T03:04:05.078Z"), Some(UnixMillis(1_764_471_845_078)));
         assert_eq!(parse("2025-11-30T04:04:05.078+01:00"), Some(UnixMillis(1_764_471_845_078)));

@@ -31,7 +31,7 @@ const EPOCH_HEADER: &str = "muster-epoch";
 /// A live server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The number of its start.
+    /// Identifies this run of the server.
     pub epoch: u64,
     /// Its cluster address; empty while it starts, and on SQLite.
     pub address: String,
@@ -55,11 +55,11 @@ pub struct View {
 impl View {
     /// Whether a server has certainly left, as opposed to not having been seen yet.
     pub fn has_left(&self, epoch: u64) -> bool {
-        !self.evicted && epoch <= self.newest && self.members.iter().all(|one| one.epoch != epoch)
+        !self.evicted && epoch <= self.newest && self.members.iter().all(|member| member.epoch != epoch)
     }
 }
 
-/// Why another server did not answer.
+/// A request to another server failed.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot reach the server at {address}: {reason}")]
 pub struct PeerError {
@@ -93,9 +93,9 @@ impl Cluster {
     pub fn join(store: Store, sealer: &Sealer) -> Result<Arc<Self>, TlsError> {
         let epoch = store.server_epoch().0;
         let transport = store.is_shared().then(|| tls::Transport::new(sealer)).transpose()?;
-        let alone =
+        let only_member =
             transport.is_none().then(|| Member { epoch, address: String::new(), started_at: clock::now() });
-        let view = watch::Sender::new(View { members: alone.into_iter().collect(), ..View::default() });
+        let view = watch::Sender::new(View { members: only_member.into_iter().collect(), ..View::default() });
         let cluster = Arc::new(Self { store, epoch, address: Mutex::default(), view, transport });
         if cluster.is_shared() {
             tokio::spawn(lease::run(Arc::downgrade(&cluster)));
@@ -103,10 +103,10 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Tells the other servers where this one listens, and waits until that is stored or this server is evicted.
+    /// Publishes this server's cluster address, and waits until it is stored or this server is evicted.
     pub async fn advertise(&self, address: String) {
         lock(&self.address).clone_from(&address);
-        let is_listed = |one: &Member| one.epoch == self.epoch && one.address == address;
+        let is_listed = |member: &Member| member.epoch == self.epoch && member.address == address;
         self.until(|view| view.evicted || view.members.iter().any(is_listed)).await;
     }
 
@@ -125,7 +125,7 @@ impl Cluster {
         self.transport.as_ref().map(|transport| transport.server.clone())
     }
 
-    /// Follows the membership.
+    /// Subscribes to membership changes.
     pub fn watch(&self) -> watch::Receiver<View> {
         self.view.subscribe()
     }
@@ -140,12 +140,12 @@ impl Cluster {
         self.view.borrow().members.clone()
     }
 
-    /// The server that leads.
+    /// The current leader.
     pub fn leader(&self) -> Option<Member> {
         self.view.borrow().members.first().cloned()
     }
 
-    /// Whether this server leads.
+    /// Whether this server is the leader.
     pub fn is_leader(&self) -> bool {
         self.view.borrow().members.first().is_some_and(|leader| leader.epoch == self.epoch)
     }
@@ -155,7 +155,7 @@ impl Cluster {
         let view = self.view.borrow();
         view.members
             .iter()
-            .filter(|one| one.epoch != self.epoch && !one.address.is_empty())
+            .filter(|member| member.epoch != self.epoch && !member.address.is_empty())
             .cloned()
             .collect()
     }
@@ -175,7 +175,7 @@ impl Cluster {
     fn departure(&self, epoch: u64) -> impl Future<Output = ()> + Send + 'static {
         let mut view = self.watch();
         async move {
-            let _ = view.wait_for(|view| view.members.iter().all(|one| one.epoch != epoch)).await;
+            let _ = view.wait_for(|view| view.members.iter().all(|member| member.epoch != epoch)).await;
         }
     }
 
@@ -226,7 +226,7 @@ impl Cluster {
         tokio::time::timeout(timeout, exchange).await.unwrap_or_else(|_| Err(PeerError::new(to, "timed out")))
     }
 
-    /// Calls a route of every other server at once.
+    /// Calls a route on all other servers concurrently.
     pub async fn call_all<R: DeserializeOwned>(
         &self,
         path: &str,
@@ -247,8 +247,8 @@ fn owner<'m>(members: &'m [Member], key: &[u8]) -> Option<&'m Member> {
     let hash = key.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     });
-    members.iter().filter(|one| !one.address.is_empty()).max_by_key(|one| {
-        let weight = hash ^ one.epoch.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    members.iter().filter(|member| !member.address.is_empty()).max_by_key(|member| {
+        let weight = hash ^ member.epoch.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let weight = (weight ^ (weight >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let weight = (weight ^ (weight >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         weight ^ (weight >> 31)

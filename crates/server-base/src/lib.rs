@@ -48,7 +48,7 @@ pub fn start(context: &Context) {
 }
 
 /// Starts the background tasks that only the leader runs.
-pub fn lead(context: &Context) {
+pub fn start_leader_tasks(context: &Context) {
     context.spawn(auth::task::run(context.store.clone()));
     context.spawn(auth::sign_in::recheck::run(context.clone()));
     context.spawn(blobs::expire(context.store.clone()));

@@ -1,4 +1,4 @@
-//! Random bytes from the operating system, and the secrets that are made of them.
+//! Random bytes from the operating system, and secrets generated from them.
 
 use std::io;
 
@@ -9,15 +9,15 @@ pub fn bytes<const N: usize>() -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// A number below `below`, near enough to evenly chosen for spreading things out in time; 0 when there is no randomness.
+/// Returns a roughly uniform number below `below`, for jitter. Returns 0 if the RNG fails.
 pub fn number(below: u64) -> u64 {
     bytes().map_or(0, |random| u64::from_le_bytes(random) % below.max(1))
 }
 
-/// No letters that are read wrongly: no i, l, o, 0, 1.
+/// Excludes easily confused characters: i, l, o, 0 and 1.
 const LETTERS: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyz23456789A";
 
-/// A password for a person to type once: four groups of five, 100 bits.
+/// Generates a typeable password: four groups of five characters, 100 bits.
 pub fn password() -> io::Result<String> {
     let random = bytes::<20>()?;
     let letters: Vec<char> = random.iter().map(|byte| char::from(LETTERS[usize::from(byte % 32)])).collect();

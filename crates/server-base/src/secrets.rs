@@ -1,5 +1,5 @@
-//! Secrets at rest: a key in a file outside the database, and the sealing of what the database holds.
-//! Without a TPM this guards copies and back-ups of the database, not the machine against its root.
+//! Encryption at rest: a master key in a file outside the database seals the secrets inside it. Without a TPM this
+//! protects copies and backups of the database, but not against root on the machine.
 
 mod key;
 mod seal;

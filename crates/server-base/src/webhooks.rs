@@ -16,11 +16,11 @@ use tokio::task::JoinSet;
 use crate::http::context::Context;
 use crate::{clock, random};
 
-/// How often the outbox is read.
-const POLL: Duration = Duration::from_secs(1);
+/// Polling interval for the outbox.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Seconds to wait after each failed attempt: about a day in all.
 const BACKOFF: [u64; 8] = [2, 10, 60, 300, 1_800, 7_200, 21_600, 57_600];
-/// Alerts are retried without end, at the delay after this many attempts.
+/// Alerts are retried indefinitely, with the delay capped at that of this attempt.
 const ALERT_ATTEMPTS: u32 = 4;
 
 /// Delivers what is due, one request at a time per webhook, so that a slow receiver delays only itself.
@@ -42,7 +42,7 @@ pub(crate) async fn run(context: Context) {
             Some(ended) = requests.join_next_with_id() => {
                 busy.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
             }
-            () = tokio::time::sleep(POLL) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
@@ -65,7 +65,7 @@ async fn deliver(context: Context, delivery: Delivery) {
     }
 }
 
-/// An alert is given up only if the receiver keeps rejecting its content, since it holds up those behind it.
+/// An alert is dropped only if the receiver keeps rejecting its content, since it blocks those behind it.
 fn next_attempt(failed: &Delivery, jitter: u64) -> Option<Duration> {
     if !failed.is_alert() {
         return retry_delay(failed.attempts, jitter);

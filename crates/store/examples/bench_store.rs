@@ -1,6 +1,7 @@
-//! What the store costs: CPU per new agent, per changed health and per reconnect, latency of lists, size of the
-//! file. Reads CPU time from the system, since wall times on a shared machine say little. By hand:
-//! `cargo run --release -p store --example bench_store [AGENTS] [DIRECTORY]`
+//! Store benchmark: CPU time per enrolment, health change and reconnect, list latency, and file size. It measures CPU
+//! time, because wall time is unreliable on a shared machine.
+//!
+//! Run with `cargo run --release -p store --example bench_store [AGENTS] [DIRECTORY]`.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
 use std::path::Path;
@@ -64,18 +65,18 @@ async fn main() {
     {
         clock = Clock::start();
         for batch in order.chunks(BATCH) {
-            let again = |n: &u32| {
+            let repeat_report = |n: &u32| {
                 let mut write = full_report(*n, epoch(session));
                 write.parts.set(Part::Health, Some(self::health(3, false).into()));
                 write
             };
-            let batch = batch.iter().map(again).collect();
+            let batch = batch.iter().map(repeat_report).collect();
             clock.measure(store.write_agents(batch)).await.unwrap();
         }
         clock.print(name, agents);
     }
 
-    joins(&store, credential, agents).await;
+    churn(&store, credential, agents).await;
     lists(&store).await;
     let uids: Vec<_> = order.iter().take(5000).map(|n| uid(*n)).collect();
     clock = Clock::start();
@@ -97,14 +98,14 @@ async fn main() {
     println!("resident {} kB", resident_kb());
 }
 
-/// Agents that come as they do: few share a commit, and each goes again. Measured as a whole, with what the store puts
-/// off.
-async fn joins(store: &Store, credential: model::CredentialId, agents: u32) {
-    const SHARE: usize = 24;
+/// Measures realistic churn: agents enrol in small batches and then disconnect. Includes the work that the store
+/// defers.
+async fn churn(store: &Store, credential: model::CredentialId, agents: u32) {
+    const AGENTS_PER_COMMIT: usize = 24;
     let epoch = SessionEpoch { server: store.server_epoch(), session: 1 };
-    let come: Vec<u32> = (agents..agents + agents / 4).collect();
-    let batches: Vec<Vec<Enrolment>> = come
-        .chunks(SHARE)
+    let new_agents: Vec<u32> = (agents..agents + agents / 4).collect();
+    let batches: Vec<Vec<Enrolment>> = new_agents
+        .chunks(AGENTS_PER_COMMIT)
         .map(|batch| {
             let batch = batch.iter();
             batch.map(|n| Enrolment { credential, now: NOW, first: full_report(*n, epoch) }).collect()
@@ -119,21 +120,21 @@ async fn joins(store: &Store, credential: model::CredentialId, agents: u32) {
             store.agent_counts().await.unwrap();
         })
         .await;
-    clock.print(&format!("new agent, {SHARE} to a commit"), agents / 4);
-    let gone = |n: &u32| {
+    clock.print(&format!("new agent, {AGENTS_PER_COMMIT} to a commit"), agents / 4);
+    let disconnect = |n: &u32| {
         let mut write = AgentWrite::new(uid(*n), epoch, NOW);
         write.mark = Some(Mark::Disconnected(NOW));
         write
     };
     clock = Clock::start();
-    for batch in come.chunks(BATCH) {
-        let batch = batch.iter().map(gone).collect();
+    for batch in new_agents.chunks(BATCH) {
+        let batch = batch.iter().map(disconnect).collect();
         clock.measure(store.write_agents(batch)).await.unwrap();
     }
     clock.print("disconnected", agents / 4);
 }
 
-/// What the agents enrol with.
+/// Creates the enrolment token.
 async fn credential(store: &Store) -> CredentialId {
     let new = NewCredential {
         label: "bench".into(),
@@ -199,7 +200,7 @@ fn print_times(name: &str, mut times: Vec<Duration>) {
     println!("{name:<52} p50 {:>7.2} ms, p99 {:>7.2} ms", at(0.5), at(0.99));
 }
 
-/// CPU and wall time of the measured calls alone, without the making of their arguments.
+/// Accumulates CPU and wall time of the measured calls, excluding argument construction.
 struct Clock {
     cpu: Duration,
     wall: Duration,
@@ -227,7 +228,7 @@ impl Clock {
     }
 }
 
-/// CPU time of all threads that live, in nanoseconds as the scheduler counts.
+/// Returns the CPU time of all live threads, from the scheduler's statistics.
 fn cpu_time() -> Duration {
     let tasks = std::fs::read_dir("/proc/self/task").unwrap();
     let nanos = tasks.filter_map(|task| {
@@ -237,7 +238,7 @@ fn cpu_time() -> Duration {
     Duration::from_nanos(nanos.sum())
 }
 
-/// Bytes that went to the files, log and checkpoints together.
+/// Returns the bytes written, including the WAL and checkpoints.
 fn bytes_written() -> u64 {
     let text = std::fs::read_to_string("/proc/self/io").unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix("wchar: "));
@@ -250,7 +251,7 @@ fn resident_kb() -> String {
     line.split_whitespace().nth(1).unwrap_or_default().to_owned()
 }
 
-/// Multiplicative hashing: reproducible and as good as random for the indexes.
+/// Multiplicative hash: reproducible, and random enough for the indexes.
 fn mix(n: u32) -> u64 {
     (u64::from(n) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
@@ -326,7 +327,7 @@ fn health(round: u32, healthy: bool) -> Vec<u8> {
     .encode_to_vec()
 }
 
-/// 2 kB that no other agent has.
+/// 2 kB, unique to the agent.
 fn effective_config(n: u32) -> Vec<u8> {
     let body = format!("# agent {n}\n{}", "receivers:\n  otlp:\n    protocols:\n".repeat(60));
     let file = AgentConfigFile { body: body.into(), content_type: "text/yaml".into(), ..Default::default() };

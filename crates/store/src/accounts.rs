@@ -1,4 +1,4 @@
-//! People who sign in. Hashing and checking passwords is the control plane's; their sessions are in [`crate::sessions`].
+//! User accounts. The control plane hashes and verifies passwords; sessions are in `crate::sessions`.
 
 pub mod sign_in;
 
@@ -15,33 +15,30 @@ use crate::value;
 use crate::version::Expected;
 use crate::writer::{Db, Durability};
 
-/// A user to be made.
+/// A user to create.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NewUser {
-    /// The name to sign in with; unique.
+    /// Unique login name.
     pub name: String,
-    /// What the user may do.
     pub role: Role,
-    /// Where; `None`: everywhere. With a scope, the role is at most operator.
+    /// `None` means everywhere. With a scope, the role is at most operator.
     pub scope: Option<Scope>,
     /// The password's hash in PHC form.
     pub password_hash: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
-/// What shall be different about a user; what is absent stays.
+/// A partial update of a user; `None` leaves a field unchanged.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct UserChange {
-    /// What the user may do.
     pub role: Option<Role>,
-    /// Where; `Some(None)`: everywhere. With a scope, the role is at most operator.
+    /// `Some(None)` means everywhere. With a scope, the role is at most operator.
     pub scope: Option<Option<Scope>>,
-    /// Whether the user may not sign in. The sessions of one who is disabled end.
+    /// Disabling a user ends their sessions.
     pub disabled: Option<bool>,
     /// The password's hash in PHC form. The user's sessions end.
     pub password_hash: Option<String>,
-    /// A session that goes on although the password changed: the one that changed it.
+    /// The session that changed the password, which stays valid.
     pub keep_session: Option<TokenHash>,
 }
 
@@ -52,7 +49,8 @@ const BY_USER: &str =
     "IN (SELECT CAST(?1 AS TEXT) UNION SELECT label || '#' || id FROM api_token WHERE created_by = ?1)";
 
 impl Store {
-    /// What a user created that gives access and outlives the user, as `kind/name` with a label. Works after removal.
+    /// Lists what a user created that grants access and outlives the user, as `kind/name` with a label. Works after the
+    /// user is deleted.
     pub async fn access_created_by(&self, name: String) -> Result<Vec<(String, String)>, StoreError> {
         self.read_snapshot(move |reader| {
             let audited = format!("SELECT object FROM audit a WHERE actor {BY_USER} AND");
@@ -92,11 +90,11 @@ impl Store {
         .await
     }
 
-    /// Makes a user. Durable. [`StoreError::Exists`] when the name is taken.
+    /// Creates a user. Durable. Returns `StoreError::Exists` if the name is taken.
     pub async fn create_user(&self, new: NewUser, entry: AuditEntry) -> Result<User, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let (role, scope) = (Scope::cap(new.role, new.scope.as_ref()), scope_text(new.scope.as_ref()));
-            let made = db
+            let created = db
                 .conn
                 .query_row(
                     &format!(
@@ -108,19 +106,18 @@ impl Store {
                 )
                 .optional()?
                 .ok_or(StoreError::Exists("a user with this name"))??;
-            audit::record(db, &entry.with(None, Some(told(&made))))?;
-            Ok(made)
+            audit::record(db, &entry.with(None, Some(audit_state(&created))))?;
+            Ok(created)
         })
         .await
     }
 
-    /// The user of a name.
     pub async fn user_by_name(&self, name: impl Into<String>) -> Result<Option<User>, StoreError> {
         let name = name.into();
         self.read(move |reader| get(&reader.conn, &name)).await
     }
 
-    /// All users by name.
+    /// Returns all users, sorted by name.
     pub async fn users(&self) -> Result<Vec<User>, StoreError> {
         self.read(move |reader| {
             let sql = format!("SELECT {COLUMNS} FROM account ORDER BY name");
@@ -131,8 +128,8 @@ impl Store {
         .await
     }
 
-    /// Changes a user. Durable. [`StoreError::Missing`] when there is no such user, [`StoreError::Changed`] when it
-    /// has another version, [`StoreError::LastAdmin`] when nobody could administer the server any more.
+    /// Updates a user. Durable. Returns `StoreError::Missing` for an unknown user, `StoreError::Changed` on a version
+    /// conflict, and `StoreError::LastAdmin` if no admin would remain.
     pub async fn change_user(
         &self,
         name: impl Into<String>,
@@ -149,18 +146,18 @@ impl Store {
             if after.disabled_at.is_some() || after.role < Role::Operator || after.scope.is_some() {
                 revoke_join_tokens(db, &name, &entry)?;
             }
-            let mut told_after = told(&after);
+            let mut audit_after = audit_state(&after);
             if change.password_hash.is_some() {
-                told_after["password"] = "changed".into();
+                audit_after["password"] = "changed".into();
             }
-            audit::record(db, &entry.with(Some(told(&before)), Some(told_after)))?;
+            audit::record(db, &entry.with(Some(audit_state(&before)), Some(audit_after)))?;
             Ok(after)
         })
         .await
     }
 
-    /// Removes a user, the user's sessions and kept answers, and revokes the user's API tokens and unused join
-    /// tokens. Durable. Errors as for a change.
+    /// Deletes a user with their sessions and stored idempotent responses, and revokes their API tokens and unused join
+    /// tokens. Durable. Errors as for `change_user`.
     pub async fn delete_user(
         &self,
         name: impl Into<String>,
@@ -176,8 +173,8 @@ impl Store {
             answers::forget_user(db.conn, before.id)?;
             db.conn.execute("DELETE FROM session WHERE account_id = ?1", [before.id.0])?;
             db.conn.execute("DELETE FROM account WHERE id = ?1", [before.id.0])?;
-            an_admin_is_left(db.conn)?;
-            audit::record(db, &entry.with(Some(told(&before)), None))
+            ensure_admin_remains(db.conn)?;
+            audit::record(db, &entry.with(Some(audit_state(&before)), None))
         })
         .await
     }
@@ -211,16 +208,16 @@ fn apply(db: &Db<'_>, before: &User, change: &UserChange, now: UnixMillis) -> Re
             scope_text(after.scope.as_ref()),
         ),
     )?;
-    an_admin_is_left(db.conn)?;
+    ensure_admin_remains(db.conn)?;
     Ok(after)
 }
 
 fn end_sessions(db: &Db<'_>, user: &User, change: &UserChange) -> Result<(), StoreError> {
-    let kept = change.keep_session.filter(|_| user.disabled_at.is_none()).map(|hash| hash.0);
+    let kept_session = change.keep_session.filter(|_| user.disabled_at.is_none()).map(|hash| hash.0);
     if change.password_hash.is_some() || user.disabled_at.is_some() {
         db.conn.execute(
             "DELETE FROM session WHERE account_id = ?1 AND (sha256 <> ?2 OR ?2 IS NULL)",
-            (user.id.0, kept),
+            (user.id.0, kept_session),
         )?;
     }
     Ok(())
@@ -237,34 +234,34 @@ fn revoke_join_tokens(db: &Db<'_>, name: &str, entry: &AuditEntry) -> Result<(),
     for id in ids {
         audit::record(
             db,
-            &AuditEntry { action: "join-token.revoke", ..entry.about(format!("join-token/{id}")) },
+            &AuditEntry { action: "join-token.revoke", ..entry.with_object(format!("join-token/{id}")) },
         )?;
     }
     Ok(())
 }
 
-/// Looks at the rows as they will be. A local administrator must remain, for recovery without the identity provider.
-fn an_admin_is_left(conn: &Connection) -> Result<(), StoreError> {
+/// Checks the transaction's result. A local admin must remain, for recovery without the identity provider.
+fn ensure_admin_remains(conn: &Connection) -> Result<(), StoreError> {
     let sql = "SELECT EXISTS (SELECT 1 FROM account WHERE role = ?1 AND disabled_at IS NULL AND access_until IS NULL)";
-    let is_left: bool = conn.query_row(sql, [Role::Admin.as_str()], |row| row.get(0))?;
-    is_left.then_some(()).ok_or(StoreError::LastAdmin)?;
-    sign_in::an_admin_can_sign_in(conn)
+    let exists: bool = conn.query_row(sql, [Role::Admin.as_str()], |row| row.get(0))?;
+    exists.then_some(()).ok_or(StoreError::LastAdmin)?;
+    sign_in::ensure_admin_can_sign_in(conn)
 }
 
-/// What the audit trail says of a user.
-fn told(user: &User) -> Value {
-    let mut told = json!({ "role": user.role.as_str(), "disabled": user.disabled_at.is_some() });
+/// Returns the user's state for the audit log.
+fn audit_state(user: &User) -> Value {
+    let mut state = json!({ "role": user.role.as_str(), "disabled": user.disabled_at.is_some() });
     if let Some(scope) = &user.scope {
-        told["scope"] = json!(scope);
+        state["scope"] = json!(scope);
     }
-    told
+    state
 }
 
 pub(crate) fn scope_text(scope: Option<&Scope>) -> Option<String> {
     scope.map(|scope| json!(scope).to_string())
 }
 
-/// Reads a `scope` column. One that cannot be read is an error, because no scope means everywhere.
+/// Parses a `scope` column. An invalid value is an error, because no scope means unrestricted access.
 pub(crate) fn scope(text: Option<String>) -> Result<Option<Scope>, StoreError> {
     text.map(|text| serde_json::from_str(&text).map_err(|_| StoreError::Corrupt("scope"))).transpose()
 }

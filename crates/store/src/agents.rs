@@ -1,6 +1,5 @@
-//! Agents: their rows, what they reported, the index of their attributes. [`write`], [`enrol`] and [`query`]
-//! are what callers ask; `apply` writes, `list` and `row` read, `forget` removes; `attributes`, `posting` and `select` are
-//! the index behind selectors.
+//! Agent rows, reports and the attribute index. `write`, `enrol` and `query` define the request types. `apply` writes,
+//! `list` and `row` read, and `forget` deletes. `attributes`, `posting` and `select` implement the selector index.
 
 pub mod affected;
 pub(crate) mod apply;
@@ -38,7 +37,7 @@ pub mod write;
 pub use cursor::{Cursor, InvalidCursor};
 pub use enrol::{EnrolOutcome, Enrolment};
 pub use figures::VersionCount;
-pub use forget::Forgotten;
+pub use forget::ForgetOutcome;
 pub use labels::{LabelReport, LabelTarget};
 pub use placing::{AgentName, AssignmentCount};
 pub use precedence::MatchCounts;
@@ -46,5 +45,5 @@ pub use preview::{Preview, PreviewAgent, PreviewOutcome, PreviewQuery};
 pub use query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 pub use row::AgentBinding;
 pub(crate) use statements::Statements;
-pub use trouble::{Troubled, TroubledAgents};
+pub use trouble::{AlertGroup, AlertGroups};
 pub use write::{AgentWrite, Mark, Replaced, SessionStart, WriteReport};

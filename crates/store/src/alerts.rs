@@ -21,14 +21,14 @@ use crate::writer::Durability;
 const HISTORY: Duration = Duration::from_hours(30 * 24);
 
 impl Store {
-    /// The unresolved alerts, and the resolved ones that a channel still knows as firing. Oldest first.
+    /// Returns the unresolved alerts, and resolved ones whose resolution a channel has not been sent yet. Oldest first.
     pub async fn current_alerts(&self) -> Result<Vec<Alert>, StoreError> {
         let sql = "SELECT id, body FROM alert WHERE resolved_at IS NULL
                    UNION SELECT id, body FROM alert WHERE id IN (SELECT alert_id FROM alert_sent) ORDER BY 1";
         self.read(move |reader| alerts(&reader.conn, sql, [])).await
     }
 
-    /// The resolved alerts with a number below `before`, newest first.
+    /// Returns the resolved alerts with an ID below `before`, newest first.
     pub async fn resolved_alerts(&self, before: i64, limit: u32) -> Result<Vec<Alert>, StoreError> {
         let sql =
             "SELECT id, body FROM alert WHERE resolved_at IS NOT NULL AND id < $1 ORDER BY id DESC LIMIT $2";
@@ -96,7 +96,7 @@ impl Store {
     pub async fn silences(&self, now: UnixMillis) -> Result<Vec<Silence>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT id, body FROM alert_silence WHERE ends_at > $1 ORDER BY id";
-            Ok(numbered(&reader.conn, sql, [now.0])?
+            Ok(json_rows(&reader.conn, sql, [now.0])?
                 .into_iter()
                 .map(|(id, it)| Silence { id, ..it })
                 .collect())
@@ -104,7 +104,7 @@ impl Store {
         .await
     }
 
-    /// Adds a silence and returns its number, which is appended to the entry's object. Durable.
+    /// Adds a silence and returns its ID, which is appended to the entry's object. Durable.
     pub async fn add_silence(&self, silence: Silence, entry: AuditEntry) -> Result<i64, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.conn.execute("DELETE FROM alert_silence WHERE ends_at <= $1", [silence.created_at.0])?;
@@ -127,11 +127,11 @@ impl Store {
 }
 
 fn alerts(conn: &Connection, sql: &str, values: impl Params) -> Result<Vec<Alert>, StoreError> {
-    Ok(numbered(conn, sql, values)?.into_iter().map(|(id, it)| Alert { id, ..it }).collect())
+    Ok(json_rows(conn, sql, values)?.into_iter().map(|(id, it)| Alert { id, ..it }).collect())
 }
 
-/// Rows of a number and a JSON body.
-fn numbered<T: DeserializeOwned>(
+/// Queries rows of an ID and a JSON body.
+fn json_rows<T: DeserializeOwned>(
     conn: &Connection,
     sql: &str,
     values: impl Params,

@@ -1,5 +1,5 @@
-//! Answers to requests that carried an Idempotency-Key, kept so that a repetition gets the same one. A key is claimed
-//! before the work begins, so that two equal requests at once do not both work.
+//! Stored responses to requests with an `Idempotency-Key`, so that a retry gets the same response. A key is claimed
+//! before the work starts, so that concurrent duplicates do not both run.
 
 use model::{UnixMillis, UserId};
 
@@ -9,40 +9,34 @@ use crate::store::Store;
 use crate::value::signed;
 use crate::writer::{Db, Durability};
 
-/// Keys of one caller that are kept; the oldest goes first.
+/// Maximum number of keys per caller; the oldest is evicted first.
 const MAX_KEYS: i64 = 1000;
 
 /// A request and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyedRequest {
-    /// Who sends it; see [`actor_of`].
+    /// The caller; see `actor_of`.
     pub actor: String,
-    /// The key.
     pub key: String,
-    /// SHA-256 of all that makes it this request.
+    /// SHA-256 fingerprint of the request.
     pub hash: [u8; 32],
 }
 
-/// What a claim found.
+/// The result of claiming a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Claim {
-    /// Nobody was here: do the work, then keep or release.
-    Yours,
-    /// The work was done; this is the answer as it was kept.
-    Done {
-        /// The HTTP status.
-        status: u16,
-        /// Whatever was kept.
-        answer: Vec<u8>,
-    },
-    /// Another request with the key is being worked on.
-    Working,
-    /// The key belongs to another request.
-    OtherRequest,
+    /// The key was free: do the work, then store the response or release the key.
+    Acquired,
+    /// The request already completed with this response.
+    Done { status: u16, response: Vec<u8> },
+    /// Another request with this key is in progress.
+    InProgress,
+    /// The key was used for a different request.
+    Mismatch,
 }
 
-/// The actor of a user's or an API token's requests. The role is a part of it: whoever has another role by now gets
-/// no answer that was given to the former one.
+/// Returns the actor of a user's or API token's requests. It includes the role, so that a response is not replayed
+/// after a role change.
 pub fn actor_of(user: UserId, token: Option<model::ApiTokenId>, role: model::Role) -> String {
     match token {
         None => format!("user/{}/{role}", user.0),
@@ -51,38 +45,39 @@ pub fn actor_of(user: UserId, token: Option<model::ApiTokenId>, role: model::Rol
 }
 
 impl Store {
-    /// Claims a key at `now`. A row from before `forgotten` counts as none. Work that began before `stale`, or under
-    /// another start of the server, has died with it and may be done again. Durable.
-    pub async fn claim_answer(
+    /// Claims a key. Rows older than `expired_before` are ignored. A claim that is older than `stale_before`, or held
+    /// by a dead server, may be taken over. Durable.
+    pub async fn claim_idempotency_key(
         &self,
         request: KeyedRequest,
         now: UnixMillis,
-        forgotten: UnixMillis,
-        stale: UnixMillis,
+        expired_before: UnixMillis,
+        stale_before: UnixMillis,
     ) -> Result<Claim, StoreError> {
-        self.write(Durability::Durable, 1, move |db| claim(db, &request, now, forgotten, stale)).await
+        self.write(Durability::Durable, 1, move |db| claim(db, &request, now, expired_before, stale_before))
+            .await
     }
 
-    /// Keeps the answer to a claimed request. Durable.
-    pub async fn keep_answer(
+    /// Stores the response to a claimed request. Durable.
+    pub async fn store_idempotent_response(
         &self,
         request: KeyedRequest,
         status: u16,
-        answer: Vec<u8>,
+        response: Vec<u8>,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.conn.execute(
                 "UPDATE idempotency SET status = ?4, answer = ?5
                  WHERE actor = ?1 AND key = ?2 AND request = ?3 AND status = 0",
-                (&request.actor, &request.key, request.hash, status, &answer),
+                (&request.actor, &request.key, request.hash, status, &response),
             )?;
             Ok(())
         })
         .await
     }
 
-    /// Gives a claimed key back: nothing was done. Durable.
-    pub async fn release_answer(&self, request: KeyedRequest) -> Result<(), StoreError> {
+    /// Releases a claimed key when nothing was done. Durable.
+    pub async fn release_idempotency_key(&self, request: KeyedRequest) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.conn.execute(
                 "DELETE FROM idempotency WHERE actor = ?1 AND key = ?2 AND request = ?3 AND status = 0",
@@ -93,9 +88,9 @@ impl Store {
         .await
     }
 
-    /// Removes keys from before a moment; how many.
-    pub async fn sweep_answers(&self, before: UnixMillis) -> Result<usize, StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+    /// Deletes keys created up to `before` and returns the count.
+    pub async fn sweep_idempotency_keys(&self, before: UnixMillis) -> Result<usize, StoreError> {
+        self.write(Durability::WriteBehind, 1, move |db| {
             Ok(db.conn.execute("DELETE FROM idempotency WHERE created_at <= ?1", [before.0])?)
         })
         .await
@@ -106,8 +101,8 @@ fn claim(
     db: &mut Db<'_>,
     request: &KeyedRequest,
     now: UnixMillis,
-    forgotten: UnixMillis,
-    stale: UnixMillis,
+    expired_before: UnixMillis,
+    stale_before: UnixMillis,
 ) -> Result<Claim, StoreError> {
     let found = db
         .conn
@@ -118,25 +113,27 @@ fn claim(
             Ok((row.get::<_, [u8; 32]>(0)?, row.get(1)?, row.get::<_, Vec<u8>>(2)?, row.get::<_, i64>(3)?))
         })
         .optional()?;
-    // Who works on it writes the start of the server into the place of the answer.
+    // While a request is in progress, the `answer` column holds the epoch of its server.
     let worker = signed(db.epoch).to_be_bytes();
     match found {
-        Some((.., at)) if at <= forgotten.0 => {}
-        Some((hash, ..)) if hash != request.hash => return Ok(Claim::OtherRequest),
-        Some((_, 0, by, at)) if is_live(db, &by) && at > stale.0 => return Ok(Claim::Working),
-        Some((_, status @ 1.., answer, _)) => return Ok(Claim::Done { status, answer }),
+        Some((.., at)) if at <= expired_before.0 => {}
+        Some((hash, ..)) if hash != request.hash => return Ok(Claim::Mismatch),
+        Some((_, 0, owner, at)) if is_live(db, &owner) && at > stale_before.0 => {
+            return Ok(Claim::InProgress);
+        }
+        Some((_, status @ 1.., response, _)) => return Ok(Claim::Done { status, response }),
         Some((_, 0, ..)) | None => {}
     }
-    make_room(db.conn, &request.actor)?;
+    evict_oldest(db.conn, &request.actor)?;
     db.conn.execute(
         "INSERT INTO idempotency (actor, key, request, status, answer, created_at) VALUES (?1, ?2, ?3, 0, ?4, ?5)
          ON CONFLICT (actor, key) DO UPDATE SET request = ?3, status = 0, answer = ?4, created_at = ?5",
         (&request.actor, &request.key, request.hash, worker, now.0),
     )?;
-    Ok(Claim::Yours)
+    Ok(Claim::Acquired)
 }
 
-fn make_room(conn: &Connection, actor: &str) -> Result<(), StoreError> {
+fn evict_oldest(conn: &Connection, actor: &str) -> Result<(), StoreError> {
     conn.prepare_cached(
         "DELETE FROM idempotency WHERE actor = ?1 AND key IN (
              SELECT key FROM idempotency WHERE actor = ?1 ORDER BY created_at DESC LIMIT 2147483647 OFFSET ?2)",
@@ -145,7 +142,7 @@ fn make_room(conn: &Connection, actor: &str) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Forgets what a user was answered: the number may be given to another one.
+/// Deletes a user's stored responses, because the user ID may be reused.
 pub(crate) fn forget_user(conn: &Connection, user: UserId) -> Result<(), StoreError> {
     // '0' follows '/'.
     let (from, to) = (format!("user/{}/", user.0), format!("user/{}0", user.0));

@@ -1,4 +1,4 @@
-//! API tokens: programs that call the API. The text is known only to whom it was shown.
+//! API tokens. Only their hashes are stored.
 
 use model::{ApiToken, ApiTokenId, Role, Scope, TokenHash, UnixMillis};
 use serde_json::{Value, json};
@@ -11,33 +11,28 @@ use crate::store::Store;
 use crate::value;
 use crate::writer::{Db, Durability};
 
-/// A token to be made.
+/// An API token to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewApiToken {
-    /// What its maker calls it.
     pub label: String,
-    /// What it may do at most.
+    /// Upper bound on its role.
     pub role: Role,
-    /// Where at most; `None`: wherever its owner's role applies.
+    /// Upper bound on its scope; `None` inherits the owner's.
     pub scope: Option<Scope>,
     /// The user that it belongs to.
     pub owner: String,
-    /// The hash of its text.
     pub hash: TokenHash,
-    /// When it is made.
     pub created_at: UnixMillis,
-    /// When it ends by itself.
     pub expires_at: Option<UnixMillis>,
 }
 
-/// A token that works, and what it may do now: never more than its owner.
+/// A valid token and its effective permissions, which never exceed its owner's.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiAccess {
-    /// The token.
     pub token: ApiToken,
     /// The lesser of its role and its owner's.
     pub role: Role,
-    /// What its scope and its owner's both allow; `None`: everywhere.
+    /// The intersection of its scope and its owner's; `None` means everywhere.
     pub scope: Option<Scope>,
 }
 
@@ -45,8 +40,8 @@ const COLUMNS: &str =
     "t.id, t.label, t.role, t.created_by, t.created_at, t.expires_at, t.revoked_at, t.last_used_at, t.scope";
 
 impl Store {
-    /// Makes a token; the entry tells what it is, the number is added here. Durable. [`StoreError::Missing`] when
-    /// there is no such owner, or one who is disabled.
+    /// Creates a token and records `entry` with its ID. Durable. Returns `StoreError::Missing` if the owner is unknown
+    /// or disabled.
     pub async fn create_api_token(
         &self,
         new: NewApiToken,
@@ -73,14 +68,14 @@ impl Store {
                 .optional()?
                 .ok_or(StoreError::Missing("the user"))?;
             let token = get(db.conn, ApiTokenId(id))?.ok_or(StoreError::Missing("the API token"))?;
-            audit::record(db, &entry.about(format!("api-token/{id}")))?;
+            audit::record(db, &entry.with_object(format!("api-token/{id}")))?;
             Ok(token)
         })
         .await
     }
 
-    /// The token whose text has this hash, if it works at `now`: it is not revoked and not expired, and its owner
-    /// is there, is not disabled and has not lost access.
+    /// Returns the token with this hash if it is valid at `now`: not revoked or expired, and with an owner who exists,
+    /// is enabled and has access.
     pub async fn api_access(
         &self,
         hash: TokenHash,
@@ -115,12 +110,11 @@ impl Store {
         .await
     }
 
-    /// A token.
     pub async fn api_token(&self, id: ApiTokenId) -> Result<Option<ApiToken>, StoreError> {
         self.read(move |reader| get(&reader.conn, id)).await
     }
 
-    /// Revokes a token; `None` when there is no such one. One that is revoked keeps its first date. Durable.
+    /// Revokes a token; `None` if it does not exist. Revoking again keeps the original time. Durable.
     pub async fn revoke_api_token(
         &self,
         id: ApiTokenId,
@@ -133,17 +127,20 @@ impl Store {
             )?;
             let token = get(db.conn, id)?;
             if let (Some(token), 1..) = (&token, changed) {
-                audit::record(db, &entry.about(format!("api-token/{id}")).with(Some(told(token)), None))?;
+                audit::record(
+                    db,
+                    &entry.with_object(format!("api-token/{id}")).with(Some(audit_state(token)), None),
+                )?;
             }
             Ok(token)
         })
         .await
     }
 
-    /// Notes that a token was used, unless that was noted within the last minute. Written behind.
+    /// Records a token's use, at most once a minute. Write-behind.
     pub async fn touch_api_token(&self, id: ApiTokenId, now: UnixMillis) -> Result<(), StoreError> {
         let a_minute_ago = now.before(std::time::Duration::from_secs(60));
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             db.conn
                 .prepare_cached(
                     "UPDATE api_token SET last_used_at = ?2
@@ -156,7 +153,7 @@ impl Store {
     }
 }
 
-/// Revokes all tokens of an owner that work: the owner is going.
+/// Revokes all active tokens of a user who is being deleted.
 pub(crate) fn revoke_all_of(db: &Db<'_>, owner: &str, now: UnixMillis) -> Result<usize, StoreError> {
     Ok(db.conn.execute(
         "UPDATE api_token SET revoked_at = ?2 WHERE created_by = ?1 AND revoked_at IS NULL",
@@ -171,8 +168,8 @@ fn get(conn: &Connection, id: ApiTokenId) -> Result<Option<ApiToken>, StoreError
         .transpose()
 }
 
-/// What the audit trail says of a token.
-fn told(token: &ApiToken) -> Value {
+/// Returns the token's state for the audit log.
+fn audit_state(token: &ApiToken) -> Value {
     json!({ "label": token.label, "role": token.role.as_str(), "owner": token.owner })
 }
 

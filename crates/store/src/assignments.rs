@@ -1,5 +1,4 @@
-//! Assignments, what their rollouts granted to single agents, and overrides. Decisions are the control plane's: here
-//! a decision is written whole, in one transaction, or not at all.
+//! Assignments, rollout grants and overrides. The control plane makes the decisions; each is written atomically here.
 
 mod baselines;
 mod grants;
@@ -19,34 +18,33 @@ use crate::value::{self, signed, unsigned};
 use crate::webhooks::{self, Event};
 use crate::writer::Durability;
 
-/// A change of an assignment. `assignment` is how it is to be, with the version that it was made from.
+/// An atomic change to an assignment. `assignment` is the new state, with the version that it is based on.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AssignmentChange {
-    /// Everything about it.
     pub assignment: Assignment,
-    /// What the rollout grants.
+    /// Grants to write.
     pub grant: Vec<(InstanceUid, Grant)>,
-    /// Whose faults an operator forgives.
-    pub forgive: Vec<InstanceUid>,
-    /// Whether all grants are done with: what is settled says it now.
+    /// Agents whose failures an operator ignores.
+    pub ignore_failures: Vec<InstanceUid>,
+    /// Whether to delete all grants, because the settled revision replaces them.
     pub settle: bool,
-    /// Whose grants are deleted.
+    /// Agents whose grants are deleted.
     pub revoke: Vec<InstanceUid>,
-    /// Who failed which gate.
+    /// Failed agents, and the gate that each failed.
     pub failed: Vec<(InstanceUid, FaultKind)>,
     /// Whether the grants of the target are rolled back.
     pub revert: bool,
-    /// What webhooks are told.
+    /// Event to send to webhooks.
     pub event: Option<Event>,
 }
 
 impl AssignmentChange {
-    /// A change of the assignment alone.
+    /// Creates a change that only updates the assignment.
     pub const fn of(assignment: Assignment) -> Self {
         Self {
             assignment,
             grant: Vec::new(),
-            forgive: Vec::new(),
+            ignore_failures: Vec::new(),
             settle: false,
             revoke: Vec::new(),
             failed: Vec::new(),
@@ -59,13 +57,9 @@ impl AssignmentChange {
 /// An agent that is pinned to a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Override {
-    /// Which agent.
     pub uid: InstanceUid,
-    /// What it is to run.
     pub revision: RevisionId,
-    /// Who wants it.
     pub created_by: String,
-    /// Since when.
     pub created_at: UnixMillis,
 }
 
@@ -105,8 +99,8 @@ impl Store {
         .await
     }
 
-    /// Makes an assignment; its id and version are given by the store. Durable. [`StoreError::Missing`] when the
-    /// configuration or a revision is not there any more.
+    /// Creates an assignment; the store assigns its ID and version. Durable. Returns `StoreError::Missing` if the
+    /// configuration or a revision was deleted.
     pub async fn create_assignment(
         &self,
         new: Assignment,
@@ -139,22 +133,21 @@ impl Store {
                 new.rollout_started.0,
                 new.slot.is_layer(),
             ];
-            let made = db.conn.query_row(&sql, values, |row| Ok(assignment(row))).map_err(gone)??;
-            audit::record(db, &entry.about(format!("assignment/{}", made.id)))?;
-            Ok(made)
+            let created = db.conn.query_row(&sql, values, |row| Ok(assignment(row))).map_err(map_missing_reference)??;
+            audit::record(db, &entry.with_object(format!("assignment/{}", created.id)))?;
+            Ok(created)
         })
         .await
     }
 
-    /// Writes a change; `None` when the assignment is not of the change's version any more, and nothing is written.
-    /// Durable.
+    /// Writes a change. Returns `None` and writes nothing on a version conflict. Durable.
     pub async fn change_assignment(
         &self,
         change: AssignmentChange,
         entry: AuditEntry,
     ) -> Result<Option<Assignment>, StoreError> {
         let weight =
-            1 + change.grant.len() + change.forgive.len() + change.failed.len() + change.revoke.len();
+            1 + change.grant.len() + change.ignore_failures.len() + change.failed.len() + change.revoke.len();
         self.write(Durability::Durable, weight, move |db| {
             let Some(changed) = update(db.conn, &change.assignment)? else { return Ok(None) };
             audit::record(db, &entry)?;
@@ -167,14 +160,14 @@ impl Store {
         .await
     }
 
-    /// Removes an assignment with its grants; whether it was there. Durable.
+    /// Deletes an assignment with its grants. Returns whether it existed. Durable.
     pub async fn delete_assignment(&self, id: AssignmentId, entry: AuditEntry) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            let is_gone = db.conn.execute("DELETE FROM assignment WHERE id = ?1", [id.0])? > 0;
-            if is_gone {
+            let existed = db.conn.execute("DELETE FROM assignment WHERE id = ?1", [id.0])? > 0;
+            if existed {
                 audit::record(db, &entry)?;
             }
-            Ok(is_gone)
+            Ok(existed)
         })
         .await
     }
@@ -189,13 +182,13 @@ impl Store {
                          created_by = excluded.created_by, created_at = excluded.created_at",
                     (new.uid.as_bytes(), new.revision.0, &new.created_by, new.created_at.0),
                 )
-                .map_err(gone)?;
+                .map_err(map_missing_reference)?;
             audit::record(db, &entry)
         })
         .await
     }
 
-    /// Lets an agent go that was pinned; whether it was. Durable.
+    /// Removes an agent's override. Returns whether it had one. Durable.
     pub async fn remove_override(&self, uid: InstanceUid, entry: AuditEntry) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "DELETE FROM agent_override WHERE uid = ?1";
@@ -237,14 +230,18 @@ fn update(conn: &Connection, to: &Assignment) -> Result<Option<Assignment>, Stor
         to_json(&to.strategy)?,
         to_json(&to.rollout_strategy)?,
         to.rollout_started.0,
-        (to.approval != ApprovalState::NotAsked).then_some(to.approval == ApprovalState::Given),
+        (to.approval != ApprovalState::NotRequested).then_some(to.approval == ApprovalState::Approved),
     ];
     let mut statement = conn.prepare_cached(&sql)?;
-    statement.query_row(values, |row| Ok(assignment(row))).optional().map_err(gone)?.transpose()
+    statement
+        .query_row(values, |row| Ok(assignment(row)))
+        .optional()
+        .map_err(map_missing_reference)?
+        .transpose()
 }
 
-/// A foreign key that leads nowhere: what is referred to was removed meanwhile.
-fn gone(error: crate::sql::Error) -> StoreError {
+/// Maps a foreign key violation, caused by a concurrent delete, to `StoreError::Missing`.
+fn map_missing_reference(error: crate::sql::Error) -> StoreError {
     if error.is_constraint_violation() {
         StoreError::Missing("the configuration or its revision")
     } else {
@@ -279,9 +276,9 @@ fn assignment(row: &Row<'_>) -> Result<Assignment, StoreError> {
         rollout_strategy: from_json(&row.get::<_, String>(20)?)?,
         rollout_started: value::millis(row, 21)?,
         approval: match row.get(22)? {
-            None => ApprovalState::NotAsked,
+            None => ApprovalState::NotRequested,
             Some(false) => ApprovalState::Pending,
-            Some(true) => ApprovalState::Given,
+            Some(true) => ApprovalState::Approved,
         },
         pause: pause(row)?,
         created_by: row.get(13)?,

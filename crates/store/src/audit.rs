@@ -1,5 +1,4 @@
-//! The audit trail: who changed what, when and from where. An entry is written in the transaction of the change that
-//! it tells of, so neither is ever there without the other. Rows are only added.
+//! The append-only audit log. Each entry is written in the same transaction as the change that it describes.
 
 pub use model::states::ActorKind;
 use model::{Scope, UnixMillis};
@@ -13,38 +12,35 @@ use crate::value;
 use crate::webhooks::{self, Event};
 use crate::writer::Db;
 
-/// Who changed something.
+/// The author of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actor {
-    /// What it is.
     pub kind: ActorKind,
-    /// The user's name, or the token's label and number.
+    /// The user's name, or the token's label and ID.
     pub name: String,
 }
 
-/// An entry to be written.
+/// An audit entry to write.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AuditEntry {
-    /// When.
     pub at: UnixMillis,
-    /// Who.
     pub actor: Actor,
-    /// From which address; empty for the server itself.
+    /// Client address; empty for the server itself.
     pub address: String,
-    /// What was done: `config.create`.
+    /// For example `config.create`.
     pub action: &'static str,
-    /// To what: `config/otel`.
+    /// For example `config/otel`.
     pub object: String,
-    /// What mattered before. Never a secret, never the body of a configuration.
+    /// Relevant state before the change. Never a secret or a configuration body.
     pub before: Option<Value>,
-    /// What matters now.
+    /// Relevant state after the change.
     pub after: Option<Value>,
-    /// What webhooks are told about it.
+    /// Event to send to webhooks.
     pub event: Option<Box<Event>>,
 }
 
 impl AuditEntry {
-    /// An entry of the server itself.
+    /// Creates an entry with the server as its actor.
     pub fn of_system(at: UnixMillis, action: &'static str, object: impl Into<String>) -> Self {
         let actor = Actor { kind: ActorKind::System, name: "muster".to_owned() };
         Self {
@@ -59,56 +55,51 @@ impl AuditEntry {
         }
     }
 
-    /// The same about another object: one whose number the transaction makes.
+    /// Returns a copy for another object, such as one whose ID the transaction assigns.
     #[must_use]
-    pub fn about(&self, object: impl Into<String>) -> Self {
+    pub fn with_object(&self, object: impl Into<String>) -> Self {
         Self { object: object.into(), ..self.clone() }
     }
 
-    /// The same with what was before and what is after.
+    /// Returns a copy with the state before and after.
     #[must_use]
     pub fn with(&self, before: Option<Value>, after: Option<Value>) -> Self {
         Self { before, after, ..self.clone() }
     }
 }
 
-/// An entry of the trail.
+/// A stored audit entry.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AuditRecord {
-    /// Its number; later entries have higher ones.
+    /// Increases with each entry.
     pub id: i64,
-    /// When.
     pub at: UnixMillis,
     /// `user`, `token` or `system`.
     pub actor_kind: String,
-    /// Who.
     pub actor: String,
-    /// From which address.
     pub address: String,
-    /// What was done.
     pub action: String,
-    /// To what.
     pub object: String,
-    /// What mattered before.
+    /// Relevant state before the change.
     pub before: Option<Value>,
-    /// What mattered after.
+    /// Relevant state after the change.
     pub after: Option<Value>,
 }
 
-/// Which entries are wanted. An absent part matches all.
+/// Audit log filters. An unset filter matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AuditQuery {
     /// The actor's name.
     pub actor: Option<String>,
-    /// The action, or what stands before its dot.
+    /// The action, or its prefix before the dot.
     pub action: Option<String>,
-    /// The object, or what stands before its slash.
+    /// The object, or its prefix before the slash.
     pub object: Option<String>,
-    /// Not before this moment.
+    /// Inclusive lower time bound.
     pub since: Option<UnixMillis>,
-    /// Before this moment.
+    /// Exclusive upper time bound.
     pub until: Option<UnixMillis>,
-    /// About an object of this scope.
+    /// Only objects in this scope.
     pub scope: Option<Scope>,
     /// Words that must all occur, in any ASCII case. `word|a.b|c.d` also matches the actions `a.b` and `c.d`.
     pub words: Vec<String>,
@@ -116,16 +107,16 @@ pub struct AuditQuery {
     pub masked: &'static [&'static str],
 }
 
-/// Which way the trail is read, and from where.
+/// Direction and starting point of an audit query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuditOrder {
-    /// The newest first, of those older than this number.
+    /// Newest first, below this ID.
     NewestBefore(i64),
-    /// The oldest first, of those newer than this number.
+    /// Oldest first, above this ID.
     OldestAfter(i64),
 }
 
-/// Writes an entry in the transaction of the change that it tells of.
+/// Writes an entry in the current transaction.
 pub(crate) fn record(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> {
     let AuditEntry { at, actor, address, action, object, before, after, event } = entry;
     let mut statement = db.conn.prepare_cached(
@@ -171,19 +162,18 @@ impl Store {
         .await
     }
 
-    /// Up to `limit` entries about these objects, and about several agents at once that name this one; the newest
-    /// first.
-    pub async fn audit_about(
+    /// Returns up to `limit` entries for these objects and for bulk changes that name `agent`, newest first.
+    pub async fn audit_for_objects(
         &self,
         objects: Vec<String>,
         agent: String,
         limit: u32,
     ) -> Result<Vec<AuditRecord>, StoreError> {
         self.read(move |reader| {
-            let places = ", ?".repeat(objects.len());
+            let placeholders = ", ?".repeat(objects.len());
             let sql = format!(
                 "SELECT id, at, actor_kind, actor, address, action, object, before, after FROM audit
-                 WHERE object IN (NULL{places}) OR (object = 'agents' AND instr(after, ?) > 0)
+                 WHERE object IN (NULL{placeholders}) OR (object = 'agents' AND instr(after, ?) > 0)
                  ORDER BY id DESC LIMIT ?"
             );
             let values = objects.into_iter().chain([agent]).map(Sql::Text);
@@ -195,7 +185,7 @@ impl Store {
         .await
     }
 
-    /// How many entries there are.
+    /// Counts the matching entries.
     pub async fn audit_count(&self, query: AuditQuery) -> Result<u64, StoreError> {
         self.read(move |reader| {
             let (filter, values) = filter(&reader.conn, &query)?;
@@ -208,8 +198,8 @@ impl Store {
     }
 }
 
-/// The conditions and their values. A word matches itself and what goes on after the separator; the range ends at
-/// the character that follows the separator, so an index serves it.
+/// Builds the conditions and their values. An action or object matches exactly or as a prefix before the separator. The
+/// prefix is a range that ends at the character after the separator, so that it can use an index.
 fn filter(conn: &Connection, query: &AuditQuery) -> Result<(Vec<String>, Vec<Sql>), StoreError> {
     let AuditQuery { actor, action, object, since, until, scope, words, masked } = query;
     let (mut filter, mut values) = (Vec::new(), Vec::new());
@@ -225,14 +215,16 @@ fn filter(conn: &Connection, query: &AuditQuery) -> Result<(Vec<String>, Vec<Sql
         filter.push("(object = ? OR (object >= ? AND object < ?))");
         values.extend([object.clone(), format!("{object}/"), format!("{object}0")].map(Sql::Text));
     }
-    for (condition, moment) in [("at >= ?", since), ("at < ?", until)] {
-        if let Some(moment) = moment {
+    for (condition, time) in [("at >= ?", since), ("at < ?", until)] {
+        if let Some(time) = time {
             filter.push(condition);
-            values.push(Sql::Integer(moment.0));
+            values.push(Sql::Integer(time.0));
         }
     }
-    let scope =
-        scope.as_ref().map(|scope| crate::sql::scopes::audited(conn, scope, &mut values)).transpose()?;
+    let scope = scope
+        .as_ref()
+        .map(|scope| crate::sql::scopes::audit_condition(conn, scope, &mut values))
+        .transpose()?;
     let words: Vec<_> = words.iter().map(|word| search(conn, word, masked, &mut values)).collect();
     Ok((filter.into_iter().map(str::to_owned).chain(scope).chain(words).collect(), values))
 }
@@ -245,7 +237,7 @@ fn search(conn: &Connection, term: &str, masked: &[&str], values: &mut Vec<Sql>)
     let details = "coalesce(before, '') || ' ' || coalesce(after, '')";
     let readable: String =
         masked.iter().map(|key| format!(" AND instr({details}, '\"{key}\":') = 0")).collect();
-    let agent = crate::sql::scopes::audited_agent(conn, |uid| {
+    let agent = crate::sql::scopes::agent_audit_condition(conn, |uid| {
         format!("(SELECT instr(lower(a.name || ' ' || a.host), ?) > 0 FROM agent a WHERE a.uid = {uid})")
     });
     format!(

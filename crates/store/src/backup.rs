@@ -1,4 +1,4 @@
-//! Copies of the database while it is in use, as SQLite files on both databases.
+//! Online database backups. The output is a SQLite file for both backends.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,8 +14,8 @@ use crate::store::Store;
 const STEP_PAGES: std::ffi::c_int = 1024;
 
 impl Store {
-    /// Writes a consistent copy to a new file, which appears under its name only when it is whole. Writers
-    /// and readers go on meanwhile.
+    /// Writes a consistent copy to a new file, which appears under its name only when complete. Reads and writes
+    /// continue meanwhile.
     pub async fn backup(&self, to: impl Into<PathBuf>) -> Result<(), StoreError> {
         let (from, to, busy) = (self.path().to_owned(), to.into(), self.busy_timeout());
         let target = self.target().cloned();
@@ -32,7 +32,7 @@ impl Store {
     }
 }
 
-/// The copy that is made before a schema is upgraded.
+/// Takes the backup that precedes a schema upgrade.
 pub(crate) fn before_upgrade(
     conn: &Connection,
     options: &OpenOptions,
@@ -50,7 +50,7 @@ pub(crate) fn before_upgrade(
     Ok(to)
 }
 
-/// One read transaction around all steps: without it each write of another connection would start the copy anew.
+/// Copies within one read transaction; otherwise each write by another connection would restart the copy.
 pub(crate) fn copy(from: &Connection, to: &Path) -> Result<(), StoreError> {
     write_new(to, |part| copy_pages(from, part))
 }
@@ -63,11 +63,11 @@ fn write_new(to: &Path, write: impl FnOnce(&Path) -> Result<(), StoreError>) -> 
     let mut name = to.as_os_str().to_owned();
     name.push(".part");
     let part = PathBuf::from(name);
-    // Made by us with narrow rights first: the copy holds all that the database holds.
+    // Create it with restrictive permissions first, because it will hold the whole database.
     make_private(&part).map_err(failed("write"))?;
     let outcome = write(&part);
     if outcome.is_err() {
-        // The copy is worthless; that it could not be removed as well says nothing new.
+        // Best-effort cleanup; the original error is the one to report.
         let _ = std::fs::remove_file(&part);
     }
     outcome?;

@@ -14,7 +14,7 @@ fn sealed(row: &crate::sql::Row<'_>) -> crate::sql::Result<SealedSecret> {
 }
 
 impl Store {
-    /// Stores a blob, unless it is there already. Durable.
+    /// Stores a blob unless it already exists. Durable.
     pub async fn put_content(
         &self,
         sha256: String,
@@ -31,7 +31,7 @@ impl Store {
         .await
     }
 
-    /// Which of these blobs are not stored.
+    /// Returns the hashes that are not stored.
     pub async fn missing_content(&self, hashes: Vec<String>) -> Result<Vec<String>, StoreError> {
         self.read(move |reader| {
             let mut stored = reader.conn.prepare_cached("SELECT 1 FROM content_blob WHERE sha256 = $1")?;
@@ -46,7 +46,6 @@ impl Store {
         .await
     }
 
-    /// A blob.
     pub async fn content(&self, sha256: String) -> Result<Option<SealedSecret>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT key_id, ciphertext FROM content_blob WHERE sha256 = $1";
@@ -74,7 +73,7 @@ impl Store {
 
     /// Deletes a few unreferenced blobs that were stored before a time, and returns how many.
     pub async fn expire_content(&self, before: UnixMillis) -> Result<usize, StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             let sql = "DELETE FROM content_blob WHERE sha256 IN (
                            SELECT sha256 FROM content_blob c WHERE created_at < $1
                            AND NOT EXISTS (SELECT 1 FROM release_blob b WHERE b.sha256 = c.sha256)

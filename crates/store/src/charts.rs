@@ -1,4 +1,4 @@
-//! The history of charts, as batches that the store does not look into.
+//! Chart history, stored as opaque batches.
 
 use std::ops::Range;
 
@@ -9,20 +9,20 @@ use crate::store::Store;
 use crate::writer::Durability;
 
 impl Store {
-    /// Adds a batch at the end of `kept`, and deletes the chart's batches outside it. May be lost in a crash.
+    /// Adds a batch at the end of `window`, and deletes the chart's batches outside it. May be lost in a crash.
     pub async fn add_chart_batch(
         &self,
         chart: &'static str,
-        kept: Range<UnixMillis>,
+        window: Range<UnixMillis>,
         points: String,
     ) -> Result<(), StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             db.conn
                 .prepare_cached("DELETE FROM chart_batch WHERE chart = ?1 AND (at < ?2 OR at >= ?3)")?
-                .execute((chart, kept.start.0, kept.end.0))?;
+                .execute((chart, window.start.0, window.end.0))?;
             db.conn
                 .prepare_cached("INSERT INTO chart_batch (chart, at, points) VALUES (?1, ?2, ?3)")?
-                .execute((chart, kept.end.0, &points))?;
+                .execute((chart, window.end.0, &points))?;
             Ok(())
         })
         .await

@@ -25,7 +25,7 @@ pub(crate) const LIVE: &str = "(SELECT epoch FROM server_lease)";
 /// A server that has not been evicted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The number of its start.
+    /// Its server epoch.
     pub epoch: u64,
     /// Where other servers reach it; empty until its first renewal.
     pub address: String,
@@ -70,7 +70,7 @@ impl Store {
         };
         match self.is_shared() {
             true => self.run_urgent(renew).await,
-            false => self.write(Durability::Behind, 1, move |db| renew(db.conn)).await,
+            false => self.write(Durability::WriteBehind, 1, move |db| renew(db.conn)).await,
         }
     }
 
@@ -79,7 +79,7 @@ impl Store {
         self.run_urgent(members).await
     }
 
-    /// Evicts a member if its lease is at least this old; whether it did.
+    /// Evicts a member if its lease is at least this old. Returns whether it did.
     pub async fn evict(&self, epoch: u64, older_than: Duration) -> Result<bool, StoreError> {
         let age = i64::try_from(older_than.as_millis()).unwrap_or(i64::MAX);
         if self.is_shared() && epoch != self.server_epoch().0 {

@@ -18,9 +18,7 @@ pub struct ConfigSecret {
     pub version: u32,
     /// The value, sealed under [`Self::sealed_as`].
     pub sealed: SealedSecret,
-    /// Who set it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
     /// False once it is replaced or removed.
     pub is_current: bool,

@@ -1,5 +1,5 @@
-//! Configurations and their revisions. A revision is never changed after it was written; what its files may hold is
-//! checked by the control plane. The nouns are in `noun`, how rows become them in `read`.
+//! Configurations and their immutable revisions. The control plane validates file contents. Types are in `types`, and
+//! row decoding in `read`.
 
 mod noun;
 mod read;
@@ -15,12 +15,13 @@ use crate::version::Expected;
 use crate::writer::Durability;
 
 pub use noun::{
-    Added, Changed, ConfigPage, ConfigRow, HistoryRow, NewRevision, RevisionRow, Seen, StoredFile,
+    AddRevisionOutcome, ChangeOutcome, ConfigPage, ConfigRow, HistoryRow, NewRevision, RevisionBase,
+    RevisionRow, StoredFile,
 };
 use read::{REVISION, config, history, page, revision, with_files};
 
 impl Store {
-    /// Configurations whose name or description holds a text, after a name, in the order of their names.
+    /// Lists configurations whose name or description contains `text`, sorted by name and starting after `after`.
     pub async fn configs(
         &self,
         text: Option<String>,
@@ -30,7 +31,7 @@ impl Store {
         self.configs_in(None, text, after, limit).await
     }
 
-    /// The same within a scope.
+    /// Like `configs`, within a scope.
     pub async fn configs_in(
         &self,
         scope: Option<model::Scope>,
@@ -44,13 +45,13 @@ impl Store {
         .await
     }
 
-    /// The configuration of a name.
+    /// Returns a configuration by name.
     pub async fn config(&self, name: impl Into<String>) -> Result<Option<ConfigRow>, StoreError> {
         let name = name.into();
         self.read(move |reader| config(&reader.conn, &name)).await
     }
 
-    /// Makes a configuration with its first revision. Durable. [`StoreError::Exists`] when the name is taken.
+    /// Creates a configuration with its first revision. Durable. Returns `StoreError::Exists` if the name is taken.
     pub async fn create_config(
         &self,
         name: impl Into<String>,
@@ -92,19 +93,19 @@ impl Store {
         .await
     }
 
-    /// Describes a configuration anew. Durable.
-    pub async fn describe_config(
+    /// Updates a configuration's description. Durable.
+    pub async fn set_config_description(
         &self,
         name: impl Into<String>,
         description: impl Into<String>,
         versions: Expected,
         entry: AuditEntry,
-    ) -> Result<Changed<ConfigRow>, StoreError> {
+    ) -> Result<ChangeOutcome<ConfigRow>, StoreError> {
         let (name, description) = (name.into(), description.into());
         self.write(Durability::Durable, 1, move |db| {
-            let Some(found) = config(db.conn, &name)? else { return Ok(Changed::Unknown) };
+            let Some(found) = config(db.conn, &name)? else { return Ok(ChangeOutcome::Unknown) };
             if versions.check(found.version, "the configuration").is_err() {
-                return Ok(Changed::Meanwhile);
+                return Ok(ChangeOutcome::Conflict);
             }
             db.conn.execute(
                 "UPDATE config SET description = ?2, version = version + 1 WHERE id = ?1",
@@ -115,7 +116,7 @@ impl Store {
                 &entry.with(Some(found.description.into()), Some(description.as_str().into())),
             )?;
             let changed = config(db.conn, &name)?;
-            Ok(changed.map_or(Changed::Unknown, Changed::Done))
+            Ok(changed.map_or(ChangeOutcome::Unknown, ChangeOutcome::Done))
         })
         .await
     }
@@ -126,12 +127,12 @@ impl Store {
         name: impl Into<String>,
         versions: Expected,
         entry: AuditEntry,
-    ) -> Result<Changed<ConfigRow>, StoreError> {
+    ) -> Result<ChangeOutcome<ConfigRow>, StoreError> {
         let name = name.into();
         self.write(Durability::Durable, 1, move |db| {
-            let Some(found) = config(db.conn, &name)? else { return Ok(Changed::Unknown) };
+            let Some(found) = config(db.conn, &name)? else { return Ok(ChangeOutcome::Unknown) };
             if versions.check(found.version, "the configuration").is_err() {
-                return Ok(Changed::Meanwhile);
+                return Ok(ChangeOutcome::Conflict);
             }
             let pinned = db.conn.query_row(
                 "SELECT count(*) FROM (SELECT revision_id FROM agent_override
@@ -144,38 +145,38 @@ impl Store {
                 0 => {
                     db.conn.execute("DELETE FROM config WHERE id = ?1", [found.id.0])?;
                     audit::record(db, &entry)?;
-                    Ok(Changed::Done(found))
+                    Ok(ChangeOutcome::Done(found))
                 }
-                uses => Ok(Changed::InUse(uses)),
+                uses => Ok(ChangeOutcome::InUse(uses)),
             }
         })
         .await
     }
 
-    /// Adds a revision; `None` when there is no such configuration. `seen` says what its author saw: the number of a
-    /// revision, versions of the configuration. Durable.
+    /// Adds a revision; `None` if the configuration does not exist. `base` holds the revision number and configuration
+    /// versions that the author expects. Durable.
     pub async fn add_revision(
         &self,
         name: impl Into<String>,
-        seen: Seen,
+        base: RevisionBase,
         new: NewRevision,
         entry: AuditEntry,
-    ) -> Result<Option<Added>, StoreError> {
+    ) -> Result<Option<AddRevisionOutcome>, StoreError> {
         let name = name.into();
         self.write(Durability::Durable, 1 + new.files.len(), move |db| {
             let Some(found) = config(db.conn, &name)? else { return Ok(None) };
             let latest = found.latest;
-            seen.versions.check(found.version, "the configuration")?;
+            base.versions.check(found.version, "the configuration")?;
             if latest.hash == new.hash {
-                return Ok(Some(Added::Unchanged(latest)));
+                return Ok(Some(AddRevisionOutcome::Unchanged(latest)));
             }
-            if seen.revision.is_some_and(|number| number != latest.number) {
-                return Ok(Some(Added::Outdated(latest)));
+            if base.revision.is_some_and(|number| number != latest.number) {
+                return Ok(Some(AddRevisionOutcome::Outdated(latest)));
             }
             db.conn.execute("UPDATE config SET version = version + 1 WHERE id = ?1", [found.id.0])?;
             let row = insert_revision(db.conn, found.id, latest.number + 1, &new)?;
-            audit::record(db, &entry.with(Some(told(&latest)), Some(told(&row))))?;
-            Ok(Some(Added::Revision(row)))
+            audit::record(db, &entry.with(Some(audit_state(&latest)), Some(audit_state(&row))))?;
+            Ok(Some(AddRevisionOutcome::Revision(row)))
         })
         .await
     }
@@ -226,8 +227,8 @@ impl Store {
     }
 }
 
-/// A revision in the audit trail: its number and hash, never its text.
-fn told(row: &RevisionRow) -> serde_json::Value {
+/// Returns a revision's state for the audit log: its number, hash and message, never its content.
+fn audit_state(row: &RevisionRow) -> serde_json::Value {
     let hash: String = row.hash.iter().map(|byte| format!("{byte:02x}")).collect();
     serde_json::json!({ "revision": row.number, "hash": hash, "message": row.message })
 }

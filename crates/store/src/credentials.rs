@@ -1,4 +1,4 @@
-//! Enrolment tokens: who may bring agents in. The text is known only to whom it was shown.
+//! Enrolment tokens. Only their hashes are stored.
 
 use std::time::Duration;
 
@@ -13,16 +13,13 @@ use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;
 
-/// A credential to be made.
+/// An enrolment token to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCredential {
-    /// What the operator calls it.
     pub label: String,
-    /// The hash of its text.
     pub hash: TokenHash,
-    /// When it is made.
     pub created_at: UnixMillis,
-    /// From when on it enrols nobody new.
+    /// When it stops enrolling new agents.
     pub expires_at: Option<UnixMillis>,
 }
 
@@ -32,7 +29,8 @@ const SELECT: &str = "SELECT c.id, c.label, c.created_at, c.expires_at, c.revoke
     FROM (SELECT * FROM credential WHERE id > 0) c";
 
 impl Store {
-    /// Makes a credential; the entry tells what it is, the number is added here. Durable. [`StoreError::Exists`] when its text is taken.
+    /// Creates a credential and records `entry` with its ID. Durable. Returns `StoreError::Exists` if the hash is
+    /// taken.
     pub async fn create_credential(
         &self,
         new: NewCredential,
@@ -41,7 +39,7 @@ impl Store {
         self.create_credential_with(new, AgentDefaults::default(), entry).await
     }
 
-    /// The same for one that gives its agents labels or an expiry.
+    /// Like `create_credential`, with default labels or an expiry for its agents.
     pub async fn create_credential_with(
         &self,
         new: NewCredential,
@@ -63,7 +61,7 @@ impl Store {
                 )
                 .optional()?
                 .ok_or(StoreError::Exists("a credential with this secret"))?;
-            audit::record(db, &entry.about(format!("token/{id}")))?;
+            audit::record(db, &entry.with_object(format!("token/{id}")))?;
             Ok(db.conn.query_row(&format!("{SELECT} WHERE c.id = ?1"), [id], from_row)?)
         })
         .await
@@ -78,7 +76,6 @@ impl Store {
         .await
     }
 
-    /// A credential.
     pub async fn credential(&self, id: CredentialId) -> Result<Option<Credential>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(&format!("{SELECT} WHERE c.id = ?1"))?;
@@ -97,8 +94,8 @@ impl Store {
         .await
     }
 
-    /// All credentials with the hashes of their texts, revoked ones included: what a server keeps in memory, so
-    /// that no request of an agent asks the database who sent it.
+    /// Returns all credentials with their hashes, including revoked ones. The server caches them, so that
+    /// authenticating an agent needs no query.
     pub async fn credential_hashes(&self) -> Result<Vec<(TokenHash, Credential)>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
@@ -112,8 +109,8 @@ impl Store {
         .await
     }
 
-    /// Revokes a credential; `None` when there is no such one. One that is revoked keeps its first date.
-    /// Durable. Ending its live sessions is the caller's.
+    /// Revokes a credential; `None` if it does not exist. Revoking again keeps the original time. Durable. The caller
+    /// must close its live sessions.
     pub async fn revoke_credential(
         &self,
         id: CredentialId,
@@ -132,7 +129,7 @@ impl Store {
                 let before = json!({ "label": credential.label, "agents": credential.agents });
                 audit::record(
                     db,
-                    &entry.about(format!("token/{id}")).with(Some(before), entry.after.clone()),
+                    &entry.with_object(format!("token/{id}")).with(Some(before), entry.after.clone()),
                 )?;
             }
             Ok(found)
@@ -140,9 +137,9 @@ impl Store {
         .await
     }
 
-    /// Notes that credentials were used; earlier dates are ignored. Written behind.
+    /// Records the last use of credentials; older times are ignored. Write-behind.
     pub async fn touch_credentials(&self, used: Vec<(CredentialId, UnixMillis)>) -> Result<(), StoreError> {
-        self.write(Durability::Behind, used.len(), move |db| {
+        self.write(Durability::WriteBehind, used.len(), move |db| {
             let mut statement = db.conn.prepare_cached(
                 "UPDATE credential SET last_used_at = ?2
                  WHERE id = ?1 AND (last_used_at IS NULL OR last_used_at < ?2)",

@@ -1,104 +1,88 @@
-//! What can go wrong between the control plane and its database, in words that an operator can act on.
+//! Store errors, with messages that an operator can act on.
 
 use std::path::{Path, PathBuf};
 
 use crate::postgres::{ErrorKind, PostgresError};
 use crate::sql;
 
-/// Why the store did not do what it was asked. Nothing of a failed call is kept, except that a write may have
-/// committed before [`StoreError::Unavailable`].
+/// A store error. A failed call changes nothing, except that a write may have committed before
+/// `StoreError::Unavailable`.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The file was written by a newer build. It is not touched.
+    /// The file was written by a newer build and is left untouched.
     #[error(
         "the database {} has schema {found}, but this build supports up to {supported}; run muster \
          {written_by} or newer, or restore the pre-upgrade backup: {backup}",
         path.display()
     )]
     NewerSchema {
-        /// The database.
         path: PathBuf,
-        /// Its schema.
+        /// Its schema version.
         found: u32,
         /// The newest schema of this build.
         supported: u32,
         /// The version that wrote the schema.
         written_by: String,
-        /// Where the copy lies that was made before the upgrade.
+        /// Location of the pre-upgrade backup.
         backup: String,
     },
-    /// The file is no database of ours, or it is damaged.
+    /// The file is not a Muster database, or is damaged.
     #[error(
         "{} is not a usable Muster database: {reason}; use another --data-dir, or restore a backup",
         path.display()
     )]
-    NotOurs {
-        /// The file.
-        path: PathBuf,
-        /// What was found instead.
-        reason: String,
-    },
-    /// Another server has it.
+    InvalidDatabase { path: PathBuf, reason: String },
+    /// Another server has the database open.
     #[error("the database {} is in use by another muster server", path.display())]
-    InUse {
-        /// The database.
-        path: PathBuf,
-    },
-    /// No room for the database. Later writes work again once there is.
+    InUse { path: PathBuf },
+    /// The disk is full. Writes succeed again once there is space.
     #[error("the database disk is full")]
     Full(#[source] rusqlite::Error),
-    /// The database cannot be written. Later writes work again once it can.
+    /// The database is not writable. Writes succeed again once it is.
     #[error("the database is read-only; check the permissions of its file and directory")]
     ReadOnly(#[source] rusqlite::Error),
-    /// The process has as many files open as it may. Later calls work again once it has fewer.
+    /// The process hit its open file limit. Calls succeed again once descriptors are free.
     #[error("cannot open the database: out of file descriptors; raise the open file limit (ulimit -n)")]
     NoDescriptor(#[source] rusqlite::Error),
     /// A file of the database cannot be opened.
     #[error("cannot open a database file; check that it exists, and the permissions of its directory")]
     CannotOpen(#[source] rusqlite::Error),
-    /// What the file holds is not what was written to it.
+    /// The file is corrupt.
     #[error(
         "the database {} is corrupt; stop the server, move the file aside, and restore a backup \
          (pre-upgrade backups are in the backups directory next to it)",
         path.display()
     )]
-    Damaged {
-        /// The database.
-        path: PathBuf,
-        /// What SQLite says.
-        source: rusqlite::Error,
-    },
-    /// Another process holds the database for longer than we wait.
+    Damaged { path: PathBuf, source: rusqlite::Error },
+    /// Another process held the lock past the busy timeout.
     #[error("the database is locked by another process")]
     Busy(#[source] rusqlite::Error),
     /// A file could not be read or written.
     #[error("cannot {action} {}", path.display())]
     File {
-        /// What was tried.
+        /// The attempted operation.
         action: &'static str,
-        /// On which file.
         path: PathBuf,
-        /// What the system says.
         source: std::io::Error,
     },
-    /// Something with this name is already there.
+    /// A uniqueness conflict.
     #[error("{0} already exists")]
     Exists(&'static str),
-    /// A row that must be there is not.
+    /// A required row does not exist.
     #[error("{0} does not exist")]
     Missing(&'static str),
-    /// A row is not what the change was meant for.
+    /// A version conflict.
     #[error("{0} was modified concurrently; reload it and retry")]
     Changed(&'static str),
-    /// Nobody could administer the server any more.
+    /// The change would leave no admin.
     #[error(
         "this is the last administrator who can sign in, or the last local one; create another one first"
     )]
     LastAdmin,
-    /// A stored value makes no sense to this build.
+    /// A stored value cannot be decoded.
     #[error("cannot decode a stored {0}")]
     Corrupt(&'static str),
-    /// The page after this cursor cannot be given: it is damaged, or was made for another order.
+    /// The cursor is invalid, or belongs to another sort order.
     #[error("the cursor does not belong to this list")]
     Cursor,
     /// The store was closed.
@@ -124,7 +108,6 @@ pub enum StoreError {
     Unusable {
         /// Its URL, without the password.
         location: String,
-        /// Why not.
         reason: String,
     },
     /// An import's destination already has Muster's tables.
@@ -143,10 +126,7 @@ pub enum StoreError {
     },
     /// An imported table differs from its source.
     #[error("verification of table {table} failed; nothing was imported")]
-    Mismatch {
-        /// The table.
-        table: String,
-    },
+    Mismatch { table: String },
     /// This server's epoch is no longer live. It must open the store again.
     #[error("this server was evicted from the cluster")]
     Evicted,
@@ -167,8 +147,8 @@ impl StoreError {
         )
     }
 
-    /// Says of which file it is, where that is not known yet.
-    pub(crate) fn of(self, database: &Path) -> Self {
+    /// Adds the database path if the error lacks one.
+    pub(crate) fn with_path(self, database: &Path) -> Self {
         match self {
             Self::Damaged { path, source } if path.as_os_str().is_empty() => {
                 Self::Damaged { path: database.to_owned(), source }
@@ -203,7 +183,7 @@ impl From<rusqlite::Error> for StoreError {
         match error.sqlite_error_code() {
             Some(Code::DiskFull) => Self::Full(error),
             Some(Code::ReadOnly | Code::PermissionDenied) => Self::ReadOnly(error),
-            Some(Code::CannotOpen) if no_descriptor_is_left() => Self::NoDescriptor(error),
+            Some(Code::CannotOpen) if is_out_of_descriptors() => Self::NoDescriptor(error),
             Some(Code::CannotOpen) => Self::CannotOpen(error),
             Some(Code::DatabaseCorrupt | Code::NotADatabase) => {
                 Self::Damaged { path: PathBuf::new(), source: error }
@@ -214,10 +194,10 @@ impl From<rusqlite::Error> for StoreError {
     }
 }
 
-/// SQLite does not say why it could not open a file, so the question is put to the system once more.
-fn no_descriptor_is_left() -> bool {
-    const PROCESS: i32 = 24;
-    const SYSTEM: i32 = 23;
+/// SQLite does not report why an open failed, so this probes for descriptor exhaustion.
+fn is_out_of_descriptors() -> bool {
+    const EMFILE: i32 = 24;
+    const ENFILE: i32 = 23;
     let opened = std::fs::File::open("/dev/null");
-    opened.is_err_and(|error| matches!(error.raw_os_error(), Some(PROCESS | SYSTEM)))
+    opened.is_err_and(|error| matches!(error.raw_os_error(), Some(EMFILE | ENFILE)))
 }

@@ -1,7 +1,7 @@
-//! Hosts and what runs on them. What is decided about a project is written in one transaction with whatever follows from
-//! it; what hosts report is written when it changes.
+//! Hosts and their workloads. Each decision about a project is written in one transaction with its consequences; host
+//! reports are written when they change.
 //!
-//! Reading order: [`hosts`] and [`join`], [`links`] (tokens and sessions of hosts), [`loads`] (what decisions read),
+//! Reading order: [`hosts`] and [`join`], [`links`] (host tokens and sessions), [`loads`] (inputs to decisions),
 //! [`projects`], [`deploy`], [`steps`], [`files`], [`host_logs`], [`counts`].
 
 mod adoption;

@@ -1,11 +1,11 @@
-//! The only crate that speaks SQL: agents, credentials, accounts, sealed secrets, settings, in SQLite or PostgreSQL.
-//! Everything goes through [`Store`]: one thread writes (group commit), a few threads read. Other crates see
-//! types of `model` and the requests and answers declared here, never a row or a connection. Statements are
-//! written once, against `sql`; `postgres` has what is specific to that database.
+//! Persistence in SQLite or PostgreSQL; the only crate that contains SQL. All access goes through [`Store`], with one
+//! writer thread (group commit) and a few reader threads. Other crates see `model` types and the request and result
+//! types declared here, never a row or a connection. Statements are written once, against `sql`; `postgres` holds the
+//! PostgreSQL specifics.
 //!
-//! Reading order: [`options`], `store` (the handle), `writer` and `reader`, `migrate`, [`cluster`]; then what is stored:
+//! Reading order: [`options`], `store` (the handle), `writer` and `reader`, `migrate`, [`cluster`]; then the data:
 //! [`agents`], [`configs`], [`assignments`], [`credentials`], [`accounts`] and [`sessions`], [`api_tokens`], [`audit`],
-//! [`answers`], [`secrets`], [`views`]; [`hosting`] (hosts and what runs on them).
+//! [`idempotency`], [`secrets`], [`views`]; [`hosting`] (hosts and their workloads).
 
 pub mod accounts;
 pub mod agents;
@@ -50,9 +50,9 @@ mod writer;
 pub use accounts::{NewUser, UserChange};
 pub use agents::{
     AgentBinding, AgentCounts, AgentName, AgentPage, AgentQuery, AgentSort, AgentWrite, AssignmentCount,
-    Cursor, EnrolOutcome, Enrolment, Forgotten, HealthFilter, LabelReport, LabelTarget, Mark, MatchCounts,
-    Preview, PreviewAgent, PreviewOutcome, PreviewQuery, Replaced, SessionStart, SortKey, VersionCount,
-    WriteReport,
+    Cursor, EnrolOutcome, Enrolment, ForgetOutcome, HealthFilter, LabelReport, LabelTarget, Mark,
+    MatchCounts, Preview, PreviewAgent, PreviewOutcome, PreviewQuery, Replaced, SessionStart, SortKey,
+    VersionCount, WriteReport,
 };
 pub use answers::{Claim, KeyedRequest};
 pub use api_tokens::{ApiAccess, NewApiToken};
@@ -60,20 +60,21 @@ pub use assignments::{AssignmentChange, Override};
 pub use audit::{Actor, ActorKind, AuditEntry, AuditOrder, AuditQuery, AuditRecord};
 pub use config_secrets::ConfigSecret;
 pub use configs::{
-    Added, Changed, ConfigPage, ConfigRow, HistoryRow, NewRevision, RevisionRow, Seen, StoredFile,
+    AddRevisionOutcome, ChangeOutcome, ConfigPage, ConfigRow, HistoryRow, NewRevision, RevisionBase,
+    RevisionRow, StoredFile,
 };
 pub use copy::{Counts, DatabaseCopy, RESTORED_AT, RESTORED_FROM};
 pub use credentials::NewCredential;
 pub use error::StoreError;
-pub use hosting::counts::{HostMark, ServiceMark};
+pub use hosting::counts::{HostSummary, ServiceCounts};
 pub use hosting::deploy::NewDeployment;
 pub use hosting::files::NewFile;
-pub use hosting::host_logs::LinesAllowed;
-pub use hosting::hosts::{HostChange, HostRemoved, Unless};
-pub use hosting::join::{JoinAttempt, Joined, NewJoinToken};
+pub use hosting::host_logs::LogBudget;
+pub use hosting::hosts::{HostChange, HostRemoved, RemovalGuard};
+pub use hosting::join::{JoinAttempt, JoinOutcome, NewJoinToken};
 pub use hosting::links::{HostLink, HostSession};
 pub use hosting::loads::{HostLoad, HostPorts, HostRows};
-pub use hosting::steps::{ProjectWrite, Reported};
+pub use hosting::steps::{ProjectWrite, TimedReport};
 pub use options::{OpenOptions, Purpose};
 pub use packages::{PackageFile, PackageRow};
 pub use postgres::{DatabaseHealth, PostgresError, check_url, database_address, import, inspect, redact_url};
@@ -85,4 +86,4 @@ pub use sessions::{FIRST_LOGIN, NewSession};
 pub use store::Store;
 pub use token_rotations::TokenRotation;
 pub use version::Expected;
-pub use views::{NewView, ViewAdded, ViewRow};
+pub use views::{CreateViewOutcome, NewView, ViewRow};

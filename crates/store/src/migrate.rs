@@ -1,5 +1,5 @@
-//! Brings a database to this build's schema. A file with rows is copied first; a newer schema is refused.
-//! Every released schema stays a fixture in `tests/fixtures`, which later builds open.
+//! Schema migrations. An existing database is backed up first, and a newer schema is rejected. Every released schema
+//! has a fixture in `tests/fixtures` that later builds must open.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use crate::backup;
 use crate::error::StoreError;
 use crate::options::OpenOptions;
 
-/// The schemas in order; the first is 1. What is released is never edited, only followed by another.
+/// The migrations in order, starting at schema 1. Released ones are never edited.
 pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0001_foundation.sql"),
     include_str!("../migrations/0002_configurations.sql"),
@@ -46,10 +46,10 @@ pub(crate) const MIGRATIONS: &[&str] = &[
     include_str!("../migrations/0032_canaries_and_image_checks.sql"),
 ];
 
-/// "mstr", so that another program's database is not taken for ours.
+/// "mstr": distinguishes Muster's databases from other applications'.
 const APPLICATION_ID: i32 = 0x6d73_7472;
 
-/// Selects what [`check_supported`] takes.
+/// Selects the input of `check_supported`.
 pub(crate) const NEWEST: &str = "SELECT version, build, backup FROM migration ORDER BY version DESC LIMIT 1";
 
 /// The newest schema of this build.
@@ -57,14 +57,14 @@ pub(crate) fn supported() -> u32 {
     u32::try_from(MIGRATIONS.len()).unwrap_or(u32::MAX)
 }
 
-/// Refuses a file that is something else, before anything is written to it.
-pub(crate) fn check_ours(conn: &Connection, path: &Path) -> Result<(), StoreError> {
-    let not_ours = |reason: String| StoreError::NotOurs { path: path.to_owned(), reason };
+/// Rejects a file that is not a Muster database, before anything is written to it.
+pub(crate) fn check_application_id(conn: &Connection, path: &Path) -> Result<(), StoreError> {
+    let invalid = |reason: String| StoreError::InvalidDatabase { path: path.to_owned(), reason };
     let id =
         conn.query_row("PRAGMA application_id", [], |row| row.get::<_, i32>(0)).map_err(
             |error| match error.sqlite_error_code() {
                 Some(rusqlite::ErrorCode::NotADatabase | rusqlite::ErrorCode::DatabaseCorrupt) => {
-                    not_ours(error.to_string())
+                    invalid(error.to_string())
                 }
                 _ => StoreError::from(error),
             },
@@ -73,7 +73,7 @@ pub(crate) fn check_ours(conn: &Connection, path: &Path) -> Result<(), StoreErro
     if id == APPLICATION_ID || (id == 0 && tables == 0) {
         return Ok(());
     }
-    Err(not_ours("it belongs to another application".to_owned()))
+    Err(invalid("it belongs to another application".to_owned()))
 }
 
 pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> Result<(), StoreError> {
@@ -94,7 +94,7 @@ pub(crate) fn run(conn: &Connection, options: &OpenOptions, now: UnixMillis) -> 
     outcome
 }
 
-/// The file's schema; 0 when it has none yet, an error when it is newer than this build.
+/// Returns the file's schema version; 0 if it has none, and an error if it is newer than this build.
 pub(crate) fn schema(conn: &Connection, path: &Path) -> Result<u32, StoreError> {
     let exists = conn
         .query_row("SELECT 1 FROM sqlite_master WHERE type = 'table' AND name = 'migration'", [], |_| Ok(()))
@@ -108,7 +108,9 @@ pub(crate) fn schema(conn: &Connection, path: &Path) -> Result<u32, StoreError> 
 
 pub(crate) fn check_supported(newest: Option<(u32, String, String)>, path: &Path) -> Result<u32, StoreError> {
     match newest {
-        None => Err(StoreError::NotOurs { path: path.to_owned(), reason: "it has no schema".to_owned() }),
+        None => {
+            Err(StoreError::InvalidDatabase { path: path.to_owned(), reason: "it has no schema".to_owned() })
+        }
         Some((found, written_by, backup)) if found > supported() => Err(StoreError::NewerSchema {
             path: path.to_owned(),
             found,
@@ -127,7 +129,7 @@ pub(crate) fn upgrade(
     now: UnixMillis,
     backup: &str,
 ) -> Result<(), StoreError> {
-    // Read again inside the transaction: another process may have been quicker.
+    // Read again inside the transaction: another process may have migrated it.
     let found = schema(conn, path)?;
     for (version, sql) in (1u32..).zip(MIGRATIONS).skip(found as usize) {
         conn.execute_batch(sql)?;
@@ -149,7 +151,7 @@ pub(crate) fn create(conn: &Connection, version: u32) -> Result<(), StoreError> 
 pub(crate) struct TableSchema {
     pub(crate) name: String,
     pub(crate) columns: Vec<String>,
-    /// The column that the database numbers by itself.
+    /// The auto-generated key column.
     pub(crate) generated_key: Option<String>,
     pub(crate) never_reuses_keys: bool,
 }

@@ -1,4 +1,4 @@
-//! Prepares a database for the store's threads: locks it, migrates it, takes an epoch and makes their connections.
+//! Opens a database for the store's threads: locks it, migrates it, takes an epoch and creates the connections.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -65,7 +65,7 @@ fn last_epoch(conn: &Connection) -> Result<u64, StoreError> {
     Ok(unsigned(conn.query_row("SELECT coalesce(max(epoch), 0) FROM server_start", [], |row| row.get(0))?))
 }
 
-/// The lock lies beside the database: SQLite's own locks on the file itself must not be disturbed.
+/// Uses a separate lock file, so as not to disturb SQLite's own locks on the database.
 pub(crate) fn lock(path: &Path) -> Result<File, StoreError> {
     let mut name = path.as_os_str().to_owned();
     name.push(".lock");
@@ -79,17 +79,17 @@ pub(crate) fn lock(path: &Path) -> Result<File, StoreError> {
     }
 }
 
-/// The log is carried over into the database every 12,000 pages (48 MB): a page that changes often is then carried
-/// once for many changes. It stays below 64 MiB between bursts.
+/// Checkpoints the WAL every 12,000 pages (48 MB), so that a hot page is copied once for many changes. The WAL stays
+/// below 64 MiB between bursts.
 fn open_writer(options: &OpenOptions) -> Result<rusqlite::Connection, StoreError> {
     let flags =
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let conn = rusqlite::Connection::open_with_flags(&options.path, flags)?;
     conn.busy_timeout(options.busy_timeout)?;
-    // Plans do not depend on bound values. Without this SQLite compiles a statement anew whenever a value is bound
-    // that might matter to its plan: a quarter of what enrolling an agent cost.
+    // Make query plans independent of bound values. Otherwise SQLite recompiles a statement whenever a bound value
+    // might affect its plan, which is a quarter of the cost of an enrolment.
     conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
-    migrate::check_ours(&conn, &options.path)?;
+    migrate::check_application_id(&conn, &options.path)?;
     conn.execute_batch(
         "PRAGMA journal_mode = WAL;
          PRAGMA synchronous = NORMAL;

@@ -1,25 +1,23 @@
-//! How to open the database.
+//! Options for opening the database.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where the database is and what it is opened for.
+/// The database's location and settings.
 #[derive(Clone)]
 pub struct OpenOptions {
     /// A PostgreSQL database to use instead of the file.
     pub database_url: Option<String>,
-    /// The database file; made when it does not exist. Its directory must exist.
+    /// The database file, created if missing. Its directory must exist.
     pub path: PathBuf,
-    /// Where the copy goes that is made before a schema is upgraded; made when it does not exist.
+    /// Directory for pre-upgrade backups, created if missing.
     pub backup_dir: PathBuf,
-    /// The version of this build, written beside each schema that it makes.
+    /// The version of this build, recorded with each migration that it applies.
     pub build: String,
-    /// What it is opened for.
     pub purpose: Purpose,
-    /// Threads that read, at least 1. Each has a page cache of up to 1 MiB.
+    /// Number of reader threads, at least 1. Each has a page cache of up to 1 MiB.
     pub readers: usize,
-    /// The most bytes that the database file may have; `None`: what the disk has. A write beyond answers
-    /// [`crate::StoreError::Full`].
+    /// Maximum size of the database file in bytes; `None` for no limit. Writes beyond it fail with `StoreError::Full`.
     pub max_size: Option<u64>,
     /// How long a write waits for another process that holds the database.
     pub busy_timeout: Duration,
@@ -30,7 +28,7 @@ pub struct OpenOptions {
 pub enum Purpose {
     /// To serve agents: takes the next server epoch and, on SQLite, the lock that only one server can have.
     Serve,
-    /// To read or change a few rows beside a server that may be running.
+    /// To read or change a few rows while a server may be running.
     Administer,
 }
 
@@ -45,7 +43,7 @@ impl std::fmt::Debug for OpenOptions {
 }
 
 impl OpenOptions {
-    /// To serve agents from this file, with back-ups in `backups` beside it and three readers.
+    /// Options for serving from this file, with three readers and a `backups` directory next to it.
     pub fn serve(path: impl Into<PathBuf>, build: impl Into<String>) -> Self {
         let path = path.into();
         Self {
@@ -60,7 +58,7 @@ impl OpenOptions {
         }
     }
 
-    /// To change a few rows beside a server that may be running.
+    /// Options for changing a few rows while a server may be running.
     pub fn administer(path: impl Into<PathBuf>, build: impl Into<String>) -> Self {
         Self { purpose: Purpose::Administer, readers: 1, ..Self::serve(path, build) }
     }

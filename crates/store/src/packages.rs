@@ -17,7 +17,6 @@ use crate::writer::Durability;
 pub struct PackageFile {
     /// The package's name, without a prefix.
     pub name: String,
-    /// The version.
     pub version: String,
     /// `os/arch`, or `any`.
     pub platform: String,
@@ -34,7 +33,6 @@ pub struct PackageFile {
 /// A stored package file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PackageRow {
-    /// The file.
     pub file: PackageFile,
     /// The package's resource.
     pub package: ConfigId,
@@ -111,8 +109,8 @@ impl Store {
     }
 }
 
-/// Backups and garbage collection both rely on this query, so every table that refers to file blobs belongs in it.
-/// Each comes with its first schema, because a backup may read an older database.
+/// Backups and garbage collection both rely on this query, so it must cover every table that refers to file blobs. Each
+/// source has its first schema version, because a backup may read an older database.
 pub(crate) fn file_blobs(conn: &Connection, schema: u32) -> Result<BTreeSet<String>, StoreError> {
     const SOURCES: &[(u32, &str)] = &[
         (9, "SELECT sha256 FROM package_file"),

@@ -1,5 +1,5 @@
-//! A queue between callers, who never wait, and threads, who do. Callers bound it themselves: each waits for
-//! its answer before it asks again.
+//! A queue with non-blocking producers and blocking consumer threads. It has no capacity limit: each caller awaits its
+//! response before sending again.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -13,14 +13,14 @@ pub(crate) struct Queue<T> {
 struct State<T> {
     items: VecDeque<T>,
     closed: bool,
-    /// Threads that wait for an item. Waking nobody would still cost a system call.
+    /// Number of threads waiting for an item. Notifying with no waiter would still cost a system call.
     waiting: usize,
 }
 
-/// What came of waiting for an item.
+/// The result of a timed wait.
 pub(crate) enum Next<T> {
     Item(T),
-    Nothing,
+    TimedOut,
     Closed,
 }
 
@@ -59,34 +59,34 @@ impl<T> Queue<T> {
         }
     }
 
-    /// The same, but not for longer than `patience`: [`Next::Nothing`] then.
-    pub(crate) fn pop_within(&self, patience: Duration) -> Next<T> {
+    /// Like `pop`, with a timeout.
+    pub(crate) fn pop_within(&self, timeout: Duration) -> Next<T> {
         let mut state = self.lock();
         state.waiting += 1;
         let (mut state, _) = self
             .ready
-            .wait_timeout_while(state, patience, |state| state.items.is_empty() && !state.closed)
+            .wait_timeout_while(state, timeout, |state| state.items.is_empty() && !state.closed)
             .unwrap_or_else(PoisonError::into_inner);
         state.waiting -= 1;
         match state.items.pop_front() {
             Some(item) => Next::Item(item),
             None if state.closed => Next::Closed,
-            None => Next::Nothing,
+            None => Next::TimedOut,
         }
     }
 
-    /// An item that is there now.
+    /// Returns an item without waiting.
     pub(crate) fn try_pop(&self) -> Option<T> {
         self.lock().items.pop_front()
     }
 
-    /// Takes no more items; those inside are still handed out.
+    /// Stops accepting items. Queued ones are still delivered.
     pub(crate) fn close(&self) {
         self.lock().closed = true;
         self.ready.notify_all();
     }
 
-    /// Closes it and drops what is inside, whose callers then learn that nobody will answer.
+    /// Closes the queue and drops its items, so that their callers see that no response will come.
     pub(crate) fn abandon(&self) {
         let mut state = self.lock();
         state.closed = true;
@@ -96,7 +96,7 @@ impl<T> Queue<T> {
         self.ready.notify_all();
     }
 
-    /// A thread that panicked while it held the lock left the queue whole: every change is one step.
+    /// Ignores poisoning: every change is a single step, so a panic leaves the queue consistent.
     fn lock(&self) -> MutexGuard<'_, State<T>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! The threads that read. Each has a connection that cannot write; in WAL mode they never wait for the writer.
+//! Reader threads. Each has a read-only connection; in WAL mode they never wait for the writer.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -44,7 +44,7 @@ impl Store {
         &self,
         changes: Vec<(InstanceUid, Option<Rejection>)>,
     ) -> Result<(), StoreError> {
-        self.write(Durability::Behind, changes.len(), move |db| {
+        self.write(Durability::WriteBehind, changes.len(), move |db| {
             let mut delete = db.conn.prepare_cached(
                 "DELETE FROM config_rejection WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1)",
             )?;

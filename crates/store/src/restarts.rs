@@ -12,24 +12,22 @@ use crate::store::Store;
 use crate::value::{self, signed, unsigned};
 use crate::writer::Durability;
 
-/// Restarts whose outcomes are kept.
-const KEPT: i64 = 100;
+/// Number of restarts whose outcomes are retained.
+const MAX_HISTORY: i64 = 100;
 
 /// One agent of a restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestartRow {
-    /// The agent.
     pub uid: InstanceUid,
     /// `service.name`.
     pub name: Option<String>,
     /// `host.name`.
     pub host: Option<String>,
-    /// Its state.
     pub state: String,
 }
 
 impl Store {
-    /// Records a restart with each agent's initial state and current start time; its id. Durable.
+    /// Records a restart with each agent's initial state and current start time, and returns its ID. Durable.
     pub async fn begin_restart(
         &self,
         agents: Vec<(InstanceUid, &'static str)>,
@@ -40,7 +38,10 @@ impl Store {
             let conn = db.conn;
             let sql = "INSERT INTO restart (requested_at, deadline) VALUES (?1, ?2) RETURNING id";
             let id: i64 = conn.query_row(sql, (entry.at.0, deadline.0), |row| row.get(0))?;
-            conn.execute("DELETE FROM restart WHERE id <= ?1 AND deadline < ?2", (id - KEPT, entry.at.0))?;
+            conn.execute(
+                "DELETE FROM restart WHERE id <= ?1 AND deadline < ?2",
+                (id - MAX_HISTORY, entry.at.0),
+            )?;
             let mut insert = conn.prepare_cached(
                 "INSERT INTO restart_agent (restart_id, uid, state, started_before) VALUES (?1, ?2, ?3, ?4)",
             )?;
@@ -48,13 +49,13 @@ impl Store {
                 let started = observe(conn, uid.as_bytes(), entry.at.0)?.started;
                 insert.submit((id, uid.as_bytes(), state, signed(started)))?;
             }
-            audit::record(db, &entry.about(format!("restart/{id}")))?;
+            audit::record(db, &entry.with_object(format!("restart/{id}")))?;
             Ok(id)
         })
         .await
     }
 
-    /// Records the outcomes that agents' stored reports show; how many agents still have none.
+    /// Records the outcomes that agents' stored reports show. Returns how many agents are still pending.
     pub async fn settle_restarts(&self, now: UnixMillis) -> Result<usize, StoreError> {
         let observed = self.read_snapshot(move |reader| {
             let mut statement = reader.conn.prepare_cached(
@@ -64,10 +65,13 @@ impl Store {
             let (mut rows, mut settled, mut open) = (statement.query((now.0, REQUESTED))?, Vec::new(), 0);
             while let Some(row) = rows.next()? {
                 let uid: [u8; 16] = row.get(1)?;
-                let seen = observe(&reader.conn, &uid, row.get(2)?)?;
-                let seen =
-                    Observation { started_before: unsigned(row.get(3)?), overdue: row.get(4)?, ..seen };
-                match seen.outcome() {
+                let observation = observe(&reader.conn, &uid, row.get(2)?)?;
+                let observation = Observation {
+                    started_before: unsigned(row.get(3)?),
+                    overdue: row.get(4)?,
+                    ..observation
+                };
+                match observation.outcome() {
                     Some(state) => settled.push((row.get::<_, i64>(0)?, uid, state)),
                     None => open += 1,
                 }
@@ -78,10 +82,10 @@ impl Store {
         if settled.is_empty() {
             return Ok(open);
         }
-        self.write(Durability::Behind, settled.len(), move |db| {
+        self.write(Durability::WriteBehind, settled.len(), move |db| {
             let sql = "UPDATE restart_agent SET state = ?3 WHERE restart_id = ?1 AND uid = ?2";
-            for one in &settled {
-                db.conn.prepare_cached(sql)?.submit(*one)?;
+            for outcome in &settled {
+                db.conn.prepare_cached(sql)?.submit(*outcome)?;
             }
             Ok(open)
         })

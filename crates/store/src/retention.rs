@@ -21,7 +21,7 @@ pub struct Retention {
     pub revisions: Option<Duration>,
 }
 
-// Each statement deletes one batch from before `?1`, so that other writes do not wait long.
+// Each statement deletes one batch older than `?1`, so that other writes do not wait long.
 
 /// Spares the entries that [`Store::access_created_by`] reads, and those of [`ASSIGNED`].
 const AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
@@ -29,7 +29,7 @@ const AUDIT: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE a
     AND action NOT LIKE 'approval-rule.%' AND action NOT LIKE 'backup-target.%' AND action NOT LIKE 'alert-channel.%'
     AND action NOT IN ('assignment.set-revision', 'assignment.done') LIMIT 2000)";
 
-/// The audit entries that tell [`REVISIONS`] when a revision was last assigned.
+/// The audit entries from which `REVISIONS` learns when a revision was last assigned.
 const ASSIGNED: &str = "DELETE FROM audit WHERE id IN (SELECT id FROM audit WHERE at < ?1
     AND action IN ('assignment.set-revision', 'assignment.done') LIMIT 2000)";
 
@@ -103,9 +103,11 @@ impl Store {
         ];
         for (sql, period) in all {
             let Some(before) = period.map(|it| now.before(it).0) else { continue };
-            while self.write(Durability::Behind, 1, move |db| Ok(db.conn.execute(sql, [before])?)).await? > 0
-            {
-            }
+            while self
+                .write(Durability::WriteBehind, 1, move |db| Ok(db.conn.execute(sql, [before])?))
+                .await?
+                > 0
+            {}
         }
         Ok(())
     }

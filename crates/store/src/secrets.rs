@@ -1,5 +1,4 @@
-//! Sealed secrets and plain settings: small named things. Sealing and opening is the control plane's, with a
-//! key that the database never sees.
+//! Named secrets and settings. The control plane seals and opens secrets with a key that the database never sees.
 
 use model::UnixMillis;
 
@@ -11,14 +10,14 @@ use crate::writer::Durability;
 /// A secret as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SealedSecret {
-    /// Which key it was sealed with.
+    /// ID of the key that sealed it.
     pub key_id: String,
-    /// Nonce and ciphertext, as the sealer made them.
+    /// Nonce and ciphertext.
     pub ciphertext: Vec<u8>,
 }
 
 impl Store {
-    /// Stores a secret under a name, in place of what was there. Durable.
+    /// Creates or replaces a secret. Durable.
     pub async fn put_secret(
         &self,
         name: impl Into<String>,
@@ -38,7 +37,6 @@ impl Store {
         .await
     }
 
-    /// The secret of a name.
     pub async fn secret(&self, name: impl Into<String>) -> Result<Option<SealedSecret>, StoreError> {
         let name = name.into();
         self.read(move |reader| {
@@ -51,7 +49,7 @@ impl Store {
         .await
     }
 
-    /// The names of all secrets with the ids of their keys, by name: what a change of keys must go through.
+    /// Returns the name and key ID of every secret, sorted by name, for key rotation.
     pub async fn secret_names(&self) -> Result<Vec<(String, String)>, StoreError> {
         self.read(move |reader| {
             let mut statement =
@@ -62,7 +60,7 @@ impl Store {
         .await
     }
 
-    /// Removes a secret; whether there was one. Durable.
+    /// Deletes a secret. Returns whether it existed. Durable.
     pub async fn delete_secret(&self, name: impl Into<String>) -> Result<bool, StoreError> {
         let name = name.into();
         self.write(Durability::Durable, 1, move |db| {
@@ -71,7 +69,7 @@ impl Store {
         .await
     }
 
-    /// Stores a setting under a name, in place of what was there. Durable.
+    /// Creates or replaces a setting. Durable.
     pub async fn put_setting(
         &self,
         name: impl Into<String>,
@@ -122,7 +120,6 @@ impl Store {
         .await
     }
 
-    /// The setting of a name.
     pub async fn setting(&self, name: impl Into<String>) -> Result<Option<String>, StoreError> {
         let name = name.into();
         self.read(move |reader| {

@@ -1,4 +1,4 @@
-//! Sessions of people: who is logged in, until when.
+//! User login sessions.
 
 use model::{Session, TokenHash, UnixMillis, UserId};
 
@@ -10,34 +10,31 @@ use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;
 
-/// The setting that says when somebody logged in for the first time, in milliseconds since 1970.
+/// The setting that holds the time of the first login, in Unix milliseconds.
 pub const FIRST_LOGIN: &str = "first_login";
 
-/// A session to be made.
+/// A session to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewSession {
     /// SHA-256 of the cookie or bearer token.
     pub hash: TokenHash,
-    /// Whose.
     pub user: UserId,
-    /// SHA-256 of the CSRF token that goes with it.
+    /// SHA-256 of the session's CSRF token.
     pub csrf_hash: TokenHash,
-    /// When it begins.
     pub created_at: UnixMillis,
-    /// When it ends.
     pub expires_at: UnixMillis,
 }
 
 impl Store {
-    /// Makes a session. Durable. [`StoreError::Missing`] when there is no such user, or one who is disabled.
+    /// Creates a session. Durable. Returns `StoreError::Missing` if the user is unknown or disabled.
     pub async fn create_session(&self, new: NewSession, entry: AuditEntry) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            let made = db.conn.execute(
+            let inserted = db.conn.execute(
                 "INSERT INTO session (sha256, account_id, csrf_sha256, created_at, expires_at)
                  SELECT ?1, id, ?3, ?4, ?5 FROM account WHERE id = ?2 AND disabled_at IS NULL",
                 (new.hash.0, new.user.0, new.csrf_hash.0, new.created_at.0, new.expires_at.0),
             )?;
-            if made == 0 {
+            if inserted == 0 {
                 return Err(StoreError::Missing("the user"));
             }
             db.conn.execute(
@@ -49,7 +46,7 @@ impl Store {
         .await
     }
 
-    /// The session of this hash that has not ended at `now`, unless its user is disabled or has lost access.
+    /// Returns the unexpired session with this hash, unless its user is disabled or has lost access.
     pub async fn session(&self, hash: TokenHash, now: UnixMillis) -> Result<Option<Session>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
@@ -63,21 +60,21 @@ impl Store {
         .await
     }
 
-    /// Ends a session; whether there was one. Durable.
+    /// Deletes a session. Returns whether it existed. Durable.
     pub async fn delete_session(&self, hash: TokenHash, entry: AuditEntry) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            let was_there = db.conn.execute("DELETE FROM session WHERE sha256 = ?1", [hash.0])? > 0;
-            if was_there {
+            let existed = db.conn.execute("DELETE FROM session WHERE sha256 = ?1", [hash.0])? > 0;
+            if existed {
                 audit::record(db, &entry)?;
             }
-            Ok(was_there)
+            Ok(existed)
         })
         .await
     }
 
-    /// Removes sessions that have ended; how many.
+    /// Deletes expired sessions and returns the count.
     pub async fn sweep_sessions(&self, now: UnixMillis) -> Result<usize, StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             Ok(db.conn.execute("DELETE FROM session WHERE expires_at <= ?1", [now.0])?)
         })
         .await

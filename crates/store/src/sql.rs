@@ -29,7 +29,7 @@ impl Connection {
         matches!(self, Self::Postgres(_))
     }
 
-    /// Picks the text for this database, where no single one works or performs on both.
+    /// Picks the SQL for this database, where no single statement works or performs well on both.
     pub(crate) const fn dialect<'a>(&self, sqlite: &'a str, postgres: &'a str) -> &'a str {
         if self.is_postgres() { postgres } else { sqlite }
     }

@@ -1,5 +1,5 @@
-//! The handle. Opens the database, starts the threads, carries calls to them and answers back. What the
-//! calls do is in the modules of their nouns.
+//! The `Store` handle. It opens the database, starts the threads and dispatches calls to them. The operations are in
+//! the other modules.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -22,8 +22,8 @@ use crate::reader::{self, ReadQueue, Reader};
 use crate::sql::Connection;
 use crate::writer::{self, Body, Db, Durability, Job, Kind, Outcome, WriteQueue};
 
-/// The database. Cloning gives another handle on the same one; when the last is dropped, or on
-/// [`Store::close`], what is queued is still written and the threads end.
+/// A cloneable handle to the database. When the last handle is dropped, or on `Store::close`, queued writes are flushed
+/// and the threads stop.
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -42,12 +42,12 @@ struct Inner {
     epoch: ServerEpoch,
     path: PathBuf,
     busy_timeout: Duration,
-    /// Whether the index of attributes does not know every agent yet.
-    behind: Arc<AtomicBool>,
+    /// Whether the attribute index has deferred updates.
+    index_stale: Arc<AtomicBool>,
     vault: Vault,
 }
 
-/// What has the file open, until the store is closed.
+/// The resources that keep the database open until the store is closed.
 struct Running {
     threads: Vec<JoinHandle<()>>,
     /// Held until the threads have ended, so that no second server opens the file.
@@ -61,11 +61,11 @@ impl std::fmt::Debug for Store {
 }
 
 impl Store {
-    /// Opens the database, makes it or upgrades its schema, and starts the threads. `now` dates an upgrade,
-    /// a back-up and the server's start. Blocks; call it before the runtime starts or on a blocking thread.
+    /// Opens the database, creates or upgrades its schema, and starts the threads. `now` timestamps any upgrade and
+    /// backup, and the server's start. Blocks; call it before the runtime starts or on a blocking thread.
     pub fn open(options: OpenOptions, now: UnixMillis) -> Result<Self, StoreError> {
         let Some(url) = &options.database_url else {
-            let opened = open::sqlite(&options, now).map_err(|error| error.of(&options.path))?;
+            let opened = open::sqlite(&options, now).map_err(|error| error.with_path(&options.path))?;
             return Self::start(&options, opened, None);
         };
         let target = Target::new(url)?;
@@ -87,18 +87,18 @@ impl Store {
             epoch: ServerEpoch(epoch),
             path: options.path.clone(),
             busy_timeout: options.busy_timeout,
-            // Until the writer has looked, nobody knows.
-            behind: Arc::new(AtomicBool::new(serves)),
+            // Assume a stale index until the writer has checked.
+            index_stale: Arc::new(AtomicBool::new(serves)),
             vault: Vault::default(),
         };
         for (index, conn) in readers.into_iter().enumerate() {
             let queue = Arc::clone(&inner.reads);
             inner.spawn(format!("store-read-{index}"), move || reader::run(&Reader { conn }, &queue))?;
         }
-        let (queue, tell) = (Arc::clone(&inner.writes), Arc::clone(&inner.behind));
+        let (queue, index_stale) = (Arc::clone(&inner.writes), Arc::clone(&inner.index_stale));
         inner.spawn("store-write".to_owned(), move || {
-            let _abandon = Abandon(&queue);
-            writer::run(&writer, epoch, &queue, serves.then_some(&tell));
+            let _abandon = AbandonOnDrop(&queue);
+            writer::run(&writer, epoch, &queue, serves.then_some(&index_stale));
         })?;
         if let Some(target) = &inner.target {
             let (conn, queue) = (Session::connection(target, Role::Lease)?, Arc::clone(&inner.urgent));
@@ -112,7 +112,7 @@ impl Store {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Whether other servers can use the same database, which is so on PostgreSQL.
+    /// Whether other servers can share the database, as on PostgreSQL.
     pub fn is_shared(&self) -> bool {
         self.inner.target.is_some()
     }
@@ -122,7 +122,7 @@ impl Store {
         self.target().map_or_else(|| self.path().display().to_string(), |target| target.location.clone())
     }
 
-    /// The number of this server's start; of the last start when opened to administer.
+    /// Returns this server's epoch, or the latest one when opened for administration.
     pub fn server_epoch(&self) -> ServerEpoch {
         self.inner.epoch
     }
@@ -132,7 +132,7 @@ impl Store {
         &self.inner.path
     }
 
-    /// Bytes that the disk with [`Store::path`] has left for this process.
+    /// Returns the bytes available to this process on the disk that holds `Store::path`.
     pub async fn free_space(&self) -> Result<u64, StoreError> {
         let path = Path::new(".").join(self.path());
         self.read(move |_| {
@@ -149,13 +149,13 @@ impl Store {
         .await
     }
 
-    /// Writes what is queued, ends the threads and leaves the file to the next server, whoever still has a handle;
-    /// every later call of any handle answers [`StoreError::Closed`]. Blocks for as long as that takes.
+    /// Flushes queued writes, stops the threads and releases the file, even if other handles exist. Later calls on any
+    /// handle return `StoreError::Closed`. Blocks until done.
     pub fn close(&self) {
         self.inner.close();
     }
 
-    /// Runs a body in the writer's transaction.
+    /// Runs `body` in the writer's transaction.
     pub(crate) async fn write<T, F>(
         &self,
         durability: Durability,
@@ -169,8 +169,9 @@ impl Store {
         typed(self.call(durability, weight, Kind::Other, Box::new(move |db| erased(body(db)))).await)
     }
 
-    /// The same, durably, for enrolments. `applicant` names the agent of a call that admits one.
-    pub(crate) async fn write_ahead_of_index<T, F>(
+    /// Like `write`, for enrolments: durable, and may defer index updates. `applicant` is the agent, if the call admits
+    /// exactly one.
+    pub(crate) async fn write_enrolment<T, F>(
         &self,
         weight: usize,
         applicant: Option<InstanceUid>,
@@ -185,12 +186,12 @@ impl Store {
     }
 
     async fn call(&self, durability: Durability, weight: usize, kind: Kind, body: Body) -> Outcome {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.inner.writes.push(Job { durability, weight, kind, body, value: None, reply });
-        self.outcome(answer).await
+        self.outcome(response).await
     }
 
-    /// Runs a body on one of the readers, which sees what is committed, and every agent in the index.
+    /// Runs `body` on a reader, which sees all committed data and an up-to-date attribute index.
     pub(crate) async fn read<T, F>(&self, body: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
@@ -200,14 +201,14 @@ impl Store {
     }
 
     async fn read_indexed(&self, body: ReadBody) -> Outcome {
-        if self.inner.behind.load(Ordering::Acquire) {
-            // Any write brings the index up to date. If it fails, what is there can be read all the same.
-            let _ = self.write(Durability::Behind, 1, |_| Ok(())).await;
+        if self.inner.index_stale.load(Ordering::Acquire) {
+            // Any write flushes the index. If it fails, the read proceeds with a stale one.
+            let _ = self.write(Durability::WriteBehind, 1, |_| Ok(())).await;
         }
         self.run_on(&self.inner.reads, body).await
     }
 
-    /// Runs a body outside any transaction, on PostgreSQL on a connection that lists and writes cannot hold up.
+    /// Runs `body` outside any transaction. On PostgreSQL it uses a connection that lists and writes cannot block.
     pub(crate) async fn run_urgent<T, F>(&self, body: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
@@ -217,16 +218,16 @@ impl Store {
     }
 
     async fn run_on(&self, queue: &ReadQueue, body: ReadBody) -> Outcome {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         queue.push(Box::new(move |reader: &Reader| {
-            // Who asked may have gone.
+            // The caller may have been cancelled.
             let _ = reply.send(body(reader));
         }));
-        self.outcome(answer).await
+        self.outcome(response).await
     }
 
-    async fn outcome(&self, answer: oneshot::Receiver<Outcome>) -> Outcome {
-        answer.await.unwrap_or(Err(StoreError::Closed)).map_err(|error| error.of(self.path()))
+    async fn outcome(&self, response: oneshot::Receiver<Outcome>) -> Outcome {
+        response.await.unwrap_or(Err(StoreError::Closed)).map_err(|error| error.with_path(self.path()))
     }
 
     /// Like [`Store::read`], with every statement seeing the same committed state.
@@ -303,10 +304,10 @@ impl Drop for Inner {
     }
 }
 
-/// When the writer panics, callers must not wait for ever.
-struct Abandon<'a>(&'a WriteQueue);
+/// Abandons the write queue when the writer exits or panics, so that callers do not wait forever.
+struct AbandonOnDrop<'a>(&'a WriteQueue);
 
-impl Drop for Abandon<'_> {
+impl Drop for AbandonOnDrop<'_> {
     fn drop(&mut self) {
         self.0.abandon();
     }

@@ -17,7 +17,7 @@ use crate::writer::Durability;
 pub struct TokenRotation {
     /// The token that is being replaced.
     pub old: CredentialId,
-    /// The hash of its text.
+    /// The hash of the old token.
     pub old_hash: TokenHash,
     /// Its successor.
     pub new: CredentialId,
@@ -106,7 +106,7 @@ impl Store {
 }
 
 /// Whether one of two tokens is the other's successor.
-pub(crate) fn links(conn: &Connection, a: CredentialId, b: CredentialId) -> Result<bool, StoreError> {
+pub(crate) fn are_linked(conn: &Connection, a: CredentialId, b: CredentialId) -> Result<bool, StoreError> {
     let sql = "SELECT 1 FROM token_rotation WHERE new_id IN (?1, ?2) AND old_id IN (?1, ?2)";
     Ok(conn.prepare_cached(sql)?.exists((a.0, b.0))?)
 }

@@ -28,7 +28,7 @@ const SELECT_CREDENTIALS: &str =
     "SELECT serial, sha256, issued_at, expires_at, in_use, is_old, ca_id, certificate, csr_key, sealed
     FROM agent_credential WHERE uid = ?1 ORDER BY serial";
 
-/// Whose a presented certificate or token is.
+/// The agent that a presented certificate or token belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CredentialOwner {
     /// The agent.
@@ -116,7 +116,7 @@ impl Store {
 
     /// Removes the records of forgotten agents, unless they are blocked or hold a valid credential.
     pub async fn prune_trust(&self, now: UnixMillis) -> Result<usize, StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             Ok(db.conn.execute(
                 "DELETE FROM agent_trust WHERE approval IN ('pending', 'approved')
                  AND NOT EXISTS (SELECT 1 FROM agent a WHERE a.uid = agent_trust.uid)
@@ -194,16 +194,16 @@ fn save(conn: &Connection, record: &Record) -> Result<(), StoreError> {
         "INSERT INTO agent_credential (uid, serial, sha256, issued_at, expires_at, in_use, is_old, ca_id, certificate,
          csr_key, sealed) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11)",
     )?;
-    for one in &record.credentials {
-        let Issued { serial, fingerprint, csr_key, sealed, in_use, old, .. } = one;
-        let (ca, pem) = one.certificate.as_ref().map(|(ca, pem)| (ca, pem)).unzip();
-        let (from, until) = (one.issued_at.0, one.expires_at.0);
+    for credential in &record.credentials {
+        let Issued { serial, fingerprint, csr_key, sealed, in_use, old, .. } = credential;
+        let (ca, pem) = credential.certificate.as_ref().map(|(ca, pem)| (ca, pem)).unzip();
+        let (from, until) = (credential.issued_at.0, credential.expires_at.0);
         insert.submit((uid, serial, fingerprint.0, from, until, in_use, old, ca, pem, csr_key, sealed))?;
     }
     Ok(())
 }
 
-/// Prepares [`load`] for many agents.
+/// Prefetches the records of many agents.
 pub(crate) fn prefetch(conn: &Connection, uids: &[InstanceUid]) -> Result<(), StoreError> {
     for sql in [SELECT, SELECT_CREDENTIALS] {
         conn.prepare_cached(sql)?.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;

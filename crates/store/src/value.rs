@@ -1,4 +1,4 @@
-//! Numbers and ids on their way into and out of columns.
+//! Conversions between columns and numbers, timestamps and IDs.
 
 use model::{CredentialId, TokenHash, UnixMillis};
 use opamp_proto::InstanceUid;
@@ -6,12 +6,12 @@ use opamp_proto::InstanceUid;
 use crate::error::StoreError;
 use crate::sql::{self, Row};
 
-/// SQL has no unsigned 64 bits: the same bits, read as a signed number.
+/// Reinterprets the bits as signed, because SQL has no unsigned 64-bit type.
 pub(crate) const fn signed(number: u64) -> i64 {
     number.cast_signed()
 }
 
-/// The way back from [`signed`].
+/// The inverse of `signed`.
 pub(crate) const fn unsigned(number: i64) -> u64 {
     number.cast_unsigned()
 }
@@ -40,7 +40,7 @@ pub(crate) fn optional_uid(bytes: Option<Vec<u8>>) -> Result<Option<InstanceUid>
     bytes.map(|bytes| uid(&bytes)).transpose()
 }
 
-/// A pattern for LIKE with `\` as escape: the text occurs anywhere in `lower(column)`.
+/// Returns a `LIKE` pattern, with `\` as escape, that matches `text` anywhere in `lower(column)`.
 pub(crate) fn like_pattern(text: &str) -> String {
     let mut pattern = String::from("%");
     for c in text.chars().take(256) {

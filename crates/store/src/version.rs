@@ -1,22 +1,20 @@
-//! Versions of rows that can change: each change counts one up, and a change can be meant for one version only.
+//! Optimistic concurrency: each change increments a row's version, and a change can require a specific version.
 
 use crate::error::StoreError;
 
-/// The versions that a change is meant for.
+/// The row versions that a change accepts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Expected {
-    /// Whichever is there.
     #[default]
     Any,
-    /// One of these.
     OneOf(Vec<u64>),
 }
 
 impl Expected {
-    /// [`StoreError::Changed`] when `version` is none of them; `what` names the row.
-    pub fn check(&self, version: u64, what: &'static str) -> Result<(), StoreError> {
+    /// Returns `StoreError::Changed` if `version` is not accepted. `label` names the row in the error.
+    pub fn check(&self, version: u64, label: &'static str) -> Result<(), StoreError> {
         match self {
-            Self::OneOf(versions) if !versions.contains(&version) => Err(StoreError::Changed(what)),
+            Self::OneOf(versions) if !versions.contains(&version) => Err(StoreError::Changed(label)),
             Self::Any | Self::OneOf(_) => Ok(()),
         }
     }

@@ -1,5 +1,4 @@
-//! Saved views: questions to the list of agents that were given a name. The question is the API's text; nothing here
-//! reads it.
+//! Saved views: named agent list queries. The query is opaque API text.
 
 use model::UnixMillis;
 use serde_json::Value;
@@ -11,40 +10,35 @@ use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;
 
-/// A view to be saved.
+/// A view to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewView {
-    /// Its name; unique.
+    /// Unique name.
     pub name: String,
-    /// What it shows, as JSON.
+    /// The query, as JSON.
     pub query: String,
-    /// Who saves it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
 /// A saved view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViewRow {
-    /// Its number.
     pub id: i64,
-    /// What was saved.
     pub view: NewView,
 }
 
-/// What became of a view to be saved.
+/// The result of creating a view.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ViewAdded {
-    /// It is saved.
+pub enum CreateViewOutcome {
     View(ViewRow),
-    /// Another one has this name.
+    /// Another view has this name.
     NameTaken,
-    /// There are as many as there may be.
+    /// `MAX_VIEWS` was reached.
     Full,
 }
 
-/// The most views. They are all listed at once.
+/// Maximum number of views, which are listed without pagination.
 pub const MAX_VIEWS: i64 = 500;
 
 impl Store {
@@ -59,12 +53,16 @@ impl Store {
         .await
     }
 
-    /// Saves a view. Durable, with `entry` about it.
-    pub async fn create_view(&self, view: NewView, entry: AuditEntry) -> Result<ViewAdded, StoreError> {
+    /// Creates a view and records `entry`. Durable.
+    pub async fn create_view(
+        &self,
+        view: NewView,
+        entry: AuditEntry,
+    ) -> Result<CreateViewOutcome, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let count: i64 = db.conn.query_row("SELECT count(*) FROM saved_view", [], |row| row.get(0))?;
             if count >= MAX_VIEWS {
-                return Ok(ViewAdded::Full);
+                return Ok(CreateViewOutcome::Full);
             }
             let NewView { name, query, created_by, created_at } = &view;
             let mut insert = db.conn.prepare_cached(
@@ -73,21 +71,24 @@ impl Store {
             )?;
             let id =
                 insert.query_row((name, query, created_by, created_at.0), |row| row.get(0)).optional()?;
-            let Some(id) = id else { return Ok(ViewAdded::NameTaken) };
-            audit::record(db, &entry.about(format!("view/{name}")).with(None, told(&view)))?;
-            Ok(ViewAdded::View(ViewRow { id, view: view.clone() }))
+            let Some(id) = id else { return Ok(CreateViewOutcome::NameTaken) };
+            audit::record(db, &entry.with_object(format!("view/{name}")).with(None, audit_state(&view)))?;
+            Ok(CreateViewOutcome::View(ViewRow { id, view: view.clone() }))
         })
         .await
     }
 
-    /// Removes a view; what it was. Durable, with `entry` about it.
+    /// Deletes a view, records `entry`, and returns the view. Durable.
     pub async fn delete_view(&self, id: i64, entry: AuditEntry) -> Result<Option<ViewRow>, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql =
                 "DELETE FROM saved_view WHERE id = ?1 RETURNING id, name, query, created_by, created_at";
             let removed = db.conn.prepare_cached(sql)?.query_row([id], row).optional()?;
             if let Some(ViewRow { view, .. }) = &removed {
-                audit::record(db, &entry.about(format!("view/{}", view.name)).with(told(view), None))?;
+                audit::record(
+                    db,
+                    &entry.with_object(format!("view/{}", view.name)).with(audit_state(view), None),
+                )?;
             }
             Ok(removed)
         })
@@ -95,8 +96,8 @@ impl Store {
     }
 }
 
-/// A view as the audit trail tells it.
-fn told(view: &NewView) -> Option<Value> {
+/// Returns a view's state for the audit log.
+fn audit_state(view: &NewView) -> Option<Value> {
     serde_json::from_str(&view.query).ok()
 }
 

@@ -12,9 +12,9 @@ use crate::value::{millis, optional_millis};
 use crate::writer::{Db, Durability};
 
 /// Finished deliveries kept per webhook.
-const HISTORY: i64 = 100;
+const MAX_HISTORY: i64 = 100;
 /// Deliveries kept per webhook, pending ones included.
-const BACKLOG: i64 = 10_000;
+const MAX_BACKLOG: i64 = 10_000;
 /// Longer summaries are truncated.
 const MAX_SUMMARY: usize = 2_000;
 pub(crate) const DELIVERY: &str =
@@ -69,29 +69,26 @@ impl EventKind {
     }
 }
 
-/// Something to tell webhooks about. It leaves the server, so it must hold no secret.
+/// A webhook event. It leaves the server, so it must contain no secrets.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Event {
-    /// What happened.
+    /// The event type.
     pub kind: EventKind,
-    /// One sentence for people.
+    /// A human-readable summary.
     pub text: String,
-    /// A JSON object for programs.
+    /// A machine-readable JSON object.
     pub data: Value,
 }
 
 /// A webhook, without its URL and signing secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Webhook {
-    /// Its name.
     pub name: String,
     /// Scheme, host and port of the URL.
     pub origin: String,
     /// Event types; empty means all.
     pub events: Vec<String>,
-    /// Who created it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
@@ -237,7 +234,7 @@ impl Store {
 
     /// Stores the result of an attempt. If a crash loses it, the delivery is repeated.
     pub async fn record_attempt(&self, it: Delivery) -> Result<(), StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             let sql =
                 "UPDATE webhook_delivery SET due_at = $1, attempts = $2, attempted_at = $3, status = $4,
                        error = $5 WHERE webhook = $6 AND number = $7 AND created_at = $8";
@@ -273,7 +270,7 @@ pub(crate) fn insert(db: &Db<'_>, new: &Delivery) -> Result<i64, StoreError> {
     let row = (&new.webhook, &new.event, &new.text, new.data.to_string(), new.created_at.0, due);
     let number: i64 = db.conn.prepare_cached(sql)?.query_row(row, |row| row.get(0))?;
     let sql = "DELETE FROM webhook_delivery WHERE webhook = $1 AND number <= $2 AND (due_at IS NULL OR number <= $3)";
-    db.conn.prepare_cached(sql)?.execute((&new.webhook, number - HISTORY, number - BACKLOG))?;
+    db.conn.prepare_cached(sql)?.execute((&new.webhook, number - MAX_HISTORY, number - MAX_BACKLOG))?;
     Ok(number)
 }
 

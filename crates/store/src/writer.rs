@@ -1,6 +1,6 @@
-//! The one thread that writes. It takes what waits in the queue, runs it in one transaction and answers when
-//! that is committed: with an fsync when any of the calls asked to be durable (group commit), else without.
-//! On PostgreSQL every commit is durable, since a server outlives a database crash and would not repeat lost writes.
+//! The writer thread. It runs all queued calls in one transaction and responds after the commit, with an fsync if any
+//! call is durable (group commit). On PostgreSQL every commit is durable, because a server outlives a database crash
+//! and would not repeat lost writes.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -16,24 +16,24 @@ use crate::error::StoreError;
 use crate::queue::{Next, Queue};
 use crate::sql::Connection;
 
-/// How much of a machine's crash a write must survive. A crash of the process loses neither kind.
+/// Whether a write must survive a machine crash. Both kinds survive a process crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Durability {
-    /// May be lost when the machine stops: agents report again.
-    Behind,
-    /// On the disk before the answer.
+    /// Write-behind: may be lost in a machine crash, after which agents report again.
+    WriteBehind,
+    /// Synced to disk before the response.
     Durable,
 }
 
-/// What a call may use while it runs.
+/// The context of a call in the writer's transaction.
 pub(crate) struct Db<'c> {
     pub(crate) conn: &'c Connection,
     pub(crate) caches: Caches,
     pub(crate) statements: Statements<'c>,
-    /// What calls of this transaction left to be done at its end, once for all of them.
+    /// Work that this transaction's calls deferred to its end.
     pub(crate) pending: Pending,
-    /// Whether all calls of this transaction leave the index to a later one.
-    pub(crate) index_later: bool,
+    /// Whether this transaction defers index updates to a later one.
+    pub(crate) defer_index: bool,
     pub(crate) epoch: u64,
     /// The live epochs, which only this transaction can change.
     pub(crate) live: Live,
@@ -42,7 +42,7 @@ pub(crate) struct Db<'c> {
 /// What the writer can assume about a call.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
-    /// May leave the index of attributes to a later transaction. With the agent, if it admits exactly one.
+    /// May defer index updates to a later transaction. Holds the agent, if the call admits exactly one.
     Enrolment(Option<InstanceUid>),
     Other,
 }
@@ -59,13 +59,13 @@ impl Kind {
 /// A call's result. Its type is erased, so that queues and channels are compiled once instead of for each call.
 pub(crate) type Outcome = Result<Box<dyn Any + Send>, StoreError>;
 
-/// May run again when another call of its group failed.
+/// May run again if another call in its group fails.
 pub(crate) type Body = Box<dyn FnMut(&mut Db<'_>) -> Outcome + Send>;
 
-/// A call that waits for the writer.
+/// A queued write call.
 pub(crate) struct Job {
     pub(crate) durability: Durability,
-    /// About how many rows it writes.
+    /// Approximate number of rows that it writes.
     pub(crate) weight: usize,
     pub(crate) kind: Kind,
     pub(crate) body: Body,
@@ -79,42 +79,42 @@ impl Job {
         Ok(())
     }
 
-    fn answer(self, failure: Option<StoreError>) {
+    fn respond(self, failure: Option<StoreError>) {
         let outcome = match (failure, self.value) {
             (Some(error), _) => Err(error),
             (None, Some(value)) => Ok(value),
             (None, None) => Err(StoreError::Closed),
         };
-        // Who asked may have gone; what was asked is done all the same.
+        // The caller may have been cancelled; the write has happened regardless.
         let _ = self.reply.send(outcome);
     }
 }
 
-/// Rows after which a transaction is closed although more calls wait, so that none waits long.
-const MAX_GROUP: usize = 4_000;
+/// Maximum rows per transaction, which bounds each call's latency.
+const MAX_GROUP_WEIGHT: usize = 4_000;
 
-/// When agents join together, the writer waits this long so that more of them share the next commit.
+/// Delay during an enrolment burst, so that more agents share the next commit.
 const COMMIT_DELAY: Duration = Duration::from_millis(5);
-/// From this many admissions on, a group needs no such wait.
+/// Groups with at least this many admissions need no delay.
 const LARGE_GROUP: usize = 100;
 
-/// How long the writer idles before it brings the index up to date.
-const IDLE: Duration = Duration::from_millis(200);
+/// Idle time after which the writer flushes deferred index updates.
+const IDLE_FLUSH_DELAY: Duration = Duration::from_millis(200);
 
 pub(crate) type WriteQueue = Arc<Queue<Job>>;
 
-/// Runs until the queue is closed and empty. `behind` is true while the index does not know every agent yet; `None`
-/// for who works beside a server, which alone knows that.
-pub(crate) fn run(conn: &Connection, epoch: u64, queue: &WriteQueue, behind: Option<&AtomicBool>) {
+/// Runs until the queue is closed and empty. `index_stale` is set while index updates are deferred. It is `None` for an
+/// administrative process, because only the server tracks that.
+pub(crate) fn run(conn: &Connection, epoch: u64, queue: &WriteQueue, index_stale: Option<&AtomicBool>) {
     let (caches, statements, pending) = (Caches::new(), Statements::new(conn), Pending::default());
-    let db = Db { conn, caches, statements, pending, index_later: false, epoch, live: Live::default() };
-    let mut writer = Writer { db, synchronous: Durability::Behind, behind };
+    let db = Db { conn, caches, statements, pending, defer_index: false, epoch, live: Live::default() };
+    let mut writer = Writer { db, synchronous: Durability::WriteBehind, index_stale };
     writer.load_pending();
-    writer.tell();
+    writer.publish_index_state();
     let mut delays = false;
     loop {
         let first = match writer.db.pending.is_behind() {
-            true => queue.pop_within(IDLE),
+            true => queue.pop_within(IDLE_FLUSH_DELAY),
             false => queue.pop().map_or(Next::Closed, Next::Item),
         };
         match first {
@@ -127,22 +127,22 @@ pub(crate) fn run(conn: &Connection, epoch: u64, queue: &WriteQueue, behind: Opt
                 delays = (2..LARGE_GROUP).contains(&admissions);
                 writer.commit_group(group);
             }
-            Next::Nothing => writer.catch_up(),
+            Next::TimedOut => writer.catch_up(),
             Next::Closed => break,
         }
         if writer.db.pending.is_due() {
             writer.catch_up();
         }
-        writer.tell();
+        writer.publish_index_state();
     }
     writer.catch_up();
 }
 
-/// What waits, up to the bound.
+/// Collects queued jobs, up to the weight limit.
 fn gather(first: Job, queue: &WriteQueue) -> Vec<Job> {
     let mut weight = first.weight;
     let mut group = vec![first];
-    while weight < MAX_GROUP
+    while weight < MAX_GROUP_WEIGHT
         && let Some(next) = queue.try_pop()
     {
         weight += next.weight;
@@ -154,29 +154,29 @@ fn gather(first: Job, queue: &WriteQueue) -> Vec<Job> {
 struct Writer<'c> {
     db: Db<'c>,
     synchronous: Durability,
-    behind: Option<&'c AtomicBool>,
+    index_stale: Option<&'c AtomicBool>,
 }
 
 impl Writer<'_> {
-    /// Runs all calls in one transaction. When one fails, each gets a transaction of its own, so that only
-    /// the guilty one fails.
+    /// Runs all calls in one transaction. If one fails, each is retried in its own transaction, so that only the faulty
+    /// call fails.
     fn commit_group(&mut self, mut group: Vec<Job>) {
         match self.transaction(&mut group) {
             Ok(()) => {
-                // Whoever reads after the answer must find out that the index is behind.
-                self.tell();
-                group.into_iter().for_each(|job| job.answer(None));
+                // A read that follows the response must see that the index is stale.
+                self.publish_index_state();
+                group.into_iter().for_each(|job| job.respond(None));
             }
             // Retrying would only repeat the wait, or a commit whose outcome is unknown.
             Err(StoreError::Unavailable(error)) => {
-                group.into_iter().for_each(|job| job.answer(Some(StoreError::Unavailable(error.clone()))));
+                group.into_iter().for_each(|job| job.respond(Some(StoreError::Unavailable(error.clone()))));
             }
             Err(StoreError::Evicted) => {
-                group.into_iter().for_each(|job| job.answer(Some(StoreError::Evicted)))
+                group.into_iter().for_each(|job| job.respond(Some(StoreError::Evicted)))
             }
             Err(error) if group.len() == 1 => {
                 if let Some(job) = group.pop() {
-                    job.answer(Some(error));
+                    job.respond(Some(error));
                 }
             }
             Err(_) => group.into_iter().for_each(|job| self.commit_group(vec![job])),
@@ -184,11 +184,11 @@ impl Writer<'_> {
     }
 
     fn transaction(&mut self, group: &mut [Job]) -> Result<(), StoreError> {
-        let durability = group.iter().map(|job| job.durability).max().unwrap_or(Durability::Behind);
+        let durability = group.iter().map(|job| job.durability).max().unwrap_or(Durability::WriteBehind);
         self.set_synchronous(durability)?;
         // Other servers could not bring this one's deferred index up to date.
         let is_shared = self.db.conn.is_postgres();
-        self.db.index_later =
+        self.db.defer_index =
             !is_shared && !group.is_empty() && group.iter().all(|job| matches!(job.kind, Kind::Enrolment(_)));
         self.db.pending.credential_changed();
         self.db.caches.begin();
@@ -208,7 +208,7 @@ impl Writer<'_> {
     /// Fails if this server was evicted. An administrator has no epoch of its own.
     fn check_fence(&mut self) -> Result<(), StoreError> {
         self.db.live = Live::load(self.db.conn)?;
-        if self.behind.is_none() || self.db.live.contains(self.db.epoch) {
+        if self.index_stale.is_none() || self.db.live.contains(self.db.epoch) {
             Ok(())
         } else {
             Err(StoreError::Evicted)
@@ -231,9 +231,9 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Does what was left to be done, unless this transaction leaves it too.
+    /// Runs the deferred work, unless this transaction defers it too.
     fn flush(&mut self) -> Result<(), StoreError> {
-        if self.db.index_later { Ok(()) } else { Pending::flush(&mut self.db).map(drop) }
+        if self.db.defer_index { Ok(()) } else { Pending::flush(&mut self.db).map(drop) }
     }
 
     /// Brings the index up to date in a transaction of its own.
@@ -248,15 +248,15 @@ impl Writer<'_> {
         }
     }
 
-    fn tell(&self) {
-        if let Some(behind) = self.behind {
-            behind.store(self.db.pending.is_behind(), Ordering::Release);
+    fn publish_index_state(&self) {
+        if let Some(index_stale) = self.index_stale {
+            index_stale.store(self.db.pending.is_behind(), Ordering::Release);
         }
     }
 
-    /// What the last run left to be done.
+    /// Loads the work that the last run deferred.
     fn load_pending(&mut self) {
-        if self.behind.is_none() {
+        if self.index_stale.is_none() {
             return;
         }
         match Pending::load(self.db.conn) {
@@ -268,11 +268,11 @@ impl Writer<'_> {
         }
     }
 
-    /// SQLite takes the setting only between transactions.
+    /// SQLite only accepts this setting between transactions.
     fn set_synchronous(&mut self, durability: Durability) -> Result<(), StoreError> {
         if self.synchronous != durability && !self.db.conn.is_postgres() {
             let level = match durability {
-                Durability::Behind => "NORMAL",
+                Durability::WriteBehind => "NORMAL",
                 Durability::Durable => "FULL",
             };
             self.db.conn.execute_batch(&format!("PRAGMA synchronous = {level}"))?;
@@ -281,13 +281,15 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// What was learnt and left to do in the transaction is gone with it.
+    /// Rolls back, and discards the transaction's cached state and deferred work.
     fn roll_back(&mut self) {
         self.db.caches = Caches::new();
         self.db.pending = Pending::default();
         self.db.conn.rollback();
         // On PostgreSQL, only an imported database can have deferred work.
-        if !self.db.conn.is_postgres() || self.behind.is_some_and(|behind| behind.load(Ordering::Acquire)) {
+        if !self.db.conn.is_postgres()
+            || self.index_stale.is_some_and(|index_stale| index_stale.load(Ordering::Acquire))
+        {
             self.load_pending();
         }
     }

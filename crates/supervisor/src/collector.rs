@@ -56,9 +56,9 @@ pub(crate) fn compose(
         }
     }
     let has_pipelines =
-        |root: &Node| root.at(&["service", "pipelines"]).is_some_and(|node| !node.is_nothing());
+        |root: &Node| root.at(&["service", "pipelines"]).is_some_and(|node| !node.is_null_or_empty());
     let mut root = merge(trees.clone()).filter(|root| !remote.is_empty() || has_pipelines(root));
-    if root.is_none() && configures(&settings.agent.args) {
+    if root.is_none() && args_define_config(&settings.agent.args) {
         root = merge(yaml::parse(PLACEHOLDER.as_bytes())?.into_iter().chain(trees));
     }
     let Some(root) = root else { return Ok(None) };
@@ -72,7 +72,7 @@ pub(crate) fn compose(
 }
 
 /// Whether the Collector's own arguments may give it pipelines.
-fn configures(args: &[String]) -> bool {
+fn args_define_config(args: &[String]) -> bool {
     let is_config = |arg: &str| arg == "--config" || arg.starts_with("--config=");
     args.iter()
         .any(|arg| is_config(arg) || arg.contains("service.pipelines") || arg.contains("service::pipelines"))
@@ -102,8 +102,8 @@ fn with_resource(root: Arc<Node>, settings: &Settings, desired: &Desired) -> Arc
     attributes.insert("service.instance.id".to_owned(), desired.instance_uid.to_string());
     attributes.extend(settings.agent.non_identifying.clone());
     attributes.extend(settings.agent.identifying.clone());
-    let given = root.at(&path[..2]).and_then(|telemetry| telemetry.get("resource"));
-    let mut resource = given.cloned().unwrap_or_else(|| map([]));
+    let configured = root.at(&path[..2]).and_then(|telemetry| telemetry.get("resource"));
+    let mut resource = configured.cloned().unwrap_or_else(|| map([]));
     for (name, value) in &attributes {
         resource = match resource.get("attributes").map(|node| &node.value) {
             Some(Value::List(items)) => {
@@ -120,21 +120,21 @@ fn with_resource(root: Arc<Node>, settings: &Settings, desired: &Desired) -> Arc
     set(Some(&root), &path, resource)
 }
 
-/// Connects the `opamp` extension to the supervisor. No file can override this, or the supervisor would be blind.
+/// Connects the `opamp` extension to the supervisor. No file can override this, or the supervisor would get no status.
 fn with_extension(root: &Node, mode: &Collector, port: u16) -> Arc<Node> {
     let socket = map([
         ("endpoint", plain(format!("ws://127.0.0.1:{port}/v1/opamp"))),
         ("headers", map([("Authorization", plain(format!("Bearer ${{env:{TOKEN_VARIABLE}}}")))])),
         ("tls", map([("insecure", plain(true))])),
     ]);
-    let given = root.at(&["extensions", "opamp"]).map_or(&[][..], Node::entries).iter();
-    let kept =
-        given.filter(|entry| ["agent_description", "reports_raw_config"].contains(&entry.key.as_str()));
+    let configured = root.at(&["extensions", "opamp"]).map_or(&[][..], Node::entries).iter();
+    let preserved =
+        configured.filter(|entry| ["agent_description", "reports_raw_config"].contains(&entry.key.as_str()));
     let owned = [
         ("server", map([("ws", socket)])),
         ("capabilities", map([("reports_available_components", plain(true))])),
     ];
-    let mut extension = map(kept.map(|entry| (entry.key.as_str(), entry.value.clone())).chain(owned));
+    let mut extension = map(preserved.map(|entry| (entry.key.as_str(), entry.value.clone())).chain(owned));
     if mode.include_resource_attributes {
         extension = set(Some(&extension), &["agent_description", "include_resource_attributes"], plain(true));
     }

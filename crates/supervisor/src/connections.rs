@@ -13,20 +13,23 @@ use crate::plan::Files;
 use crate::policy::{self, Policy};
 use crate::yaml::{list, literal, map, plain, set};
 
-/// The server chooses names, so each becomes one harmless path segment.
+/// Encodes a server-chosen name as a single safe path segment.
 fn segment(name: &str) -> String {
     let encoded: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
     if encoded.chars().all(|c| c == '.') { format!("%{encoded}") } else { encoded }
 }
 
 fn pairs(headers: Option<&Headers>) -> impl Iterator<Item = (&str, &str)> {
-    headers.into_iter().flat_map(|all| &all.headers).map(|one| (one.key.as_str(), one.value.as_str()))
+    headers
+        .into_iter()
+        .flat_map(|all| &all.headers)
+        .map(|header| (header.key.as_str(), header.value.as_str()))
 }
 
 /// Each PEM file with the Collector's setting for it.
-fn pems(to: &OtherConnectionSettings) -> impl Iterator<Item = (&'static str, &'static str, Bytes)> {
-    let client = to.certificate.clone().unwrap_or_default();
-    let ca = to.tls.as_ref().map(|tls| tls.ca_pem_contents.clone()).unwrap_or_default();
+fn pems(connection: &OtherConnectionSettings) -> impl Iterator<Item = (&'static str, &'static str, Bytes)> {
+    let client = connection.certificate.clone().unwrap_or_default();
+    let ca = connection.tls.as_ref().map(|tls| tls.ca_pem_contents.clone()).unwrap_or_default();
     let all = [
         ("ca.pem", "ca_file", ca.into()),
         ("cert.pem", "cert_file", client.cert),
@@ -38,16 +41,17 @@ fn pems(to: &OtherConnectionSettings) -> impl Iterator<Item = (&'static str, &'s
 /// One file for each value that is set.
 pub(crate) fn files(connections: &OtherConnections) -> Files {
     let mut files = Files::new();
-    for (name, to) in connections {
+    for (name, connection) in connections {
         let mut add = |file: &str, value: &[u8]| {
             if !value.is_empty() {
                 files.insert(format!("connections/{}/{file}", segment(name)), Bytes::copy_from_slice(value));
             }
         };
-        let (tls, proxy) = (to.tls.clone().unwrap_or_default(), to.proxy.clone().unwrap_or_default());
+        let (tls, proxy) =
+            (connection.tls.clone().unwrap_or_default(), connection.proxy.clone().unwrap_or_default());
         let flag = |is_set| if is_set { "true" } else { "" };
         for (file, value) in [
-            ("endpoint", to.destination_endpoint.as_str()),
+            ("endpoint", connection.destination_endpoint.as_str()),
             ("proxy/url", &proxy.url),
             ("tls/min_version", &tls.min_version),
             ("tls/max_version", &tls.max_version),
@@ -57,28 +61,38 @@ pub(crate) fn files(connections: &OtherConnections) -> Files {
         ] {
             add(file, value.as_bytes());
         }
-        pems(to).for_each(|(file, _, pem)| add(file, &pem));
-        let named = (pairs(to.headers.as_ref()).map(|pair| ("headers", pair)))
+        pems(connection).for_each(|(file, _, pem)| add(file, &pem));
+        let named = (pairs(connection.headers.as_ref()).map(|pair| ("headers", pair)))
             .chain(pairs(proxy.connect_headers.as_ref()).map(|pair| ("proxy/headers", pair)))
-            .chain(to.other_settings.iter().map(|(key, value)| ("settings", (key.as_str(), value.as_str()))));
+            .chain(
+                connection
+                    .other_settings
+                    .iter()
+                    .map(|(key, value)| ("settings", (key.as_str(), value.as_str()))),
+            );
         named.for_each(|(folder, (key, value))| add(&format!("{folder}/{}", segment(key)), value.as_bytes()));
     }
     files
 }
 
-/// The layers that point the exporters in `root` at their connections. The allow lists bind them like remote files.
+/// The layers that point the exporters in `root` at their connections. The allow lists apply to them as to remote
+/// files.
 pub(crate) fn exporters(
     root: &Node,
     connections: &OtherConnections,
     allowed: &Policy,
 ) -> Result<Vec<Arc<Node>>, String> {
     let mut layers = Vec::new();
-    for (name, to) in connections.iter().filter(|(name, _)| root.at(&["exporters", name]).is_some()) {
-        let layer = set(None, &["exporters", name], exporter(to).map_err(|why| format!("{name}: {why}"))?);
+    for (name, connection) in connections.iter().filter(|(name, _)| root.at(&["exporters", name]).is_some()) {
+        let layer = set(
+            None,
+            &["exporters", name],
+            exporter(connection).map_err(|reason| format!("{name}: {reason}"))?,
+        );
         // Merging a single tree expands its `a::b` keys.
         let layer = agent_config::document::merge([layer.clone()]).unwrap_or(layer);
         allowed.check(&layer, &policy::resolve)?;
-        layers.push(pems(to).fold(layer, |layer, (file, key, _)| {
+        layers.push(pems(connection).fold(layer, |layer, (file, key, _)| {
             let path = format!("${{env:{DIRECTORY_VARIABLE}}}/connections/{}/{file}", segment(name));
             set(Some(&layer), &["exporters", name, "tls", key], plain(path))
         }));
@@ -86,19 +100,21 @@ pub(crate) fn exporters(
     Ok(layers)
 }
 
-fn exporter(to: &OtherConnectionSettings) -> Result<Arc<Node>, &'static str> {
-    let (tls, proxy) = (to.tls.clone().unwrap_or_default(), to.proxy.clone().unwrap_or_default());
+fn exporter(connection: &OtherConnectionSettings) -> Result<Arc<Node>, &'static str> {
+    let (tls, proxy) =
+        (connection.tls.clone().unwrap_or_default(), connection.proxy.clone().unwrap_or_default());
     if pairs(proxy.connect_headers.as_ref()).next().is_some() {
         return Err("a Collector's exporters have no setting for proxy connect_headers");
     }
     // Unquoted, so that numbers and booleans keep their type.
-    let others = to.other_settings.iter().map(|(key, value)| (key.as_str(), plain(value.replace('$', "$$"))));
+    let others =
+        connection.other_settings.iter().map(|(key, value)| (key.as_str(), plain(value.replace('$', "$$"))));
     let text = |value: &str| (!value.is_empty()).then(|| literal(value));
     let flag = |is_set: bool| is_set.then(|| plain(true));
-    let headers = map(pairs(to.headers.as_ref()).map(|(key, value)| (key, literal(value))));
+    let headers = map(pairs(connection.headers.as_ref()).map(|(key, value)| (key, literal(value))));
     let suites = list(tls.cipher_suites.iter().map(|name| literal(name)));
     let values: [(&[&str], _); 8] = [
-        (&["endpoint"], text(&to.destination_endpoint)),
+        (&["endpoint"], text(&connection.destination_endpoint)),
         (&["proxy_url"], text(&proxy.url)),
         (&["headers"], Some(headers).filter(|node| !node.entries().is_empty())),
         (&["tls", "min_version"], text(&tls.min_version)),

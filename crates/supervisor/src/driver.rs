@@ -1,5 +1,5 @@
-//! The event loop: feeds the machine with offers, process events and time, and carries out its actions.
-//! Offers are tried one at a time, so a failure always has one cause.
+//! The event loop: feeds offers, process events and timers to the state machine, and executes its actions. Offers are
+//! tried one at a time, so a failure always has one cause.
 
 mod agent;
 mod custom;
@@ -46,9 +46,9 @@ struct Driver {
     validation: JoinSet<Result<Box<Prepared>, String>>,
     run: Option<agent::Run>,
     telemetry: Option<telemetry::Telemetry>,
-    /// What the agent said about itself last.
+    /// The agent's last reported description.
     description: wire::AgentDescription,
-    /// Why the Collector could not be identified at the start.
+    /// The error from probing the Collector at startup, if any.
     probe_error: Option<String>,
     server_capabilities: Vec<String>,
     was_connected: bool,
@@ -66,7 +66,7 @@ struct Trial {
     validated: bool,
 }
 
-/// What validation leaves for the rest of the trial.
+/// Results of validation that the rest of the trial uses.
 #[derive(Default)]
 struct Prepared {
     /// The identity of an upgraded Collector.
@@ -124,7 +124,7 @@ impl Driver {
             Some(Bytes::clone(&metrics.borrow_and_update()))
         };
         tokio::select! {
-            // After a stall of this process, what the agent sent meanwhile counts before any deadline.
+            // After a stall of this process, pending agent events take precedence over any deadline.
             biased;
             Some(event) = async { run.as_mut()?.events.recv().await } => Wakeup::Agent(event),
             Some(result) = self.validation.join_next() => {
@@ -174,7 +174,8 @@ impl Driver {
                 Change::InstanceUid(new)
             }
             Notification::Event(Event::Connected { .. }) => {
-                (self.was_connected, self.is_connected) = (true, true);
+                self.was_connected = true;
+                self.is_connected = true;
                 Change::Fallback(false)
             }
             Notification::Event(Event::Disconnected { .. }) if has_fallback && !self.was_connected => {
@@ -215,7 +216,7 @@ impl Driver {
         self.queue.push_back(Job { change, reply: None });
     }
 
-    /// Carries out actions and starts waiting jobs. Returns false when the supervisor should exit.
+    /// Executes pending actions and starts queued jobs. Returns false when the supervisor should exit.
     fn advance(&mut self) -> bool {
         loop {
             while let Some(action) = self.machine.poll_action() {
@@ -241,7 +242,10 @@ impl Driver {
         match &job.change {
             Change::Restart | Change::Reread => {}
             Change::Connections(connections) => desired.connections.clone_from(connections),
-            Change::Remote(remote) => (desired.remote, desired.fallback) = (Some(remote.clone()), false),
+            Change::Remote(remote) => {
+                desired.remote = Some(remote.clone());
+                desired.fallback = false;
+            }
             Change::Telemetry(telemetry) => desired.telemetry.clone_from(telemetry),
             Change::Executable(path) => desired.executable.clone_from(path),
             Change::Uninstall(directory) if desired.executable.starts_with(directory) => {
@@ -251,6 +255,7 @@ impl Driver {
             Change::InstanceUid(uid) => desired.instance_uid = *uid,
             Change::Fallback(fallback) => desired.fallback = *fallback,
         }
+
         if desired == self.current.desired && !matches!(job.change, Change::Remote(_) | Change::Restart) {
             return self.finish(job, Ok(()));
         }
@@ -350,7 +355,8 @@ impl Driver {
         let Some(Trial { job, plan, prepared, .. }) = self.trial.take() else { return };
         if let Some(Identity { description, components }) = prepared.identity.filter(|_| plan.files.is_none())
         {
-            (self.description, self.probe_error) = (description, None);
+            self.description = description;
+            self.probe_error = None;
             self.report_description();
             self.client.set(Status::AvailableComponents(components));
         }

@@ -6,7 +6,7 @@ use opamp_server::{
     Agent, ConnectRequest, Disconnect, FallbackBody, Handler, Refusal, Rejection, Server, StatusReport,
 };
 
-/// The OpAMP server is the binary's small HTTP listener. This one admits no agent.
+/// Reuses the OpAMP server as a small HTTP listener. This handler rejects all agents.
 struct NoAgents;
 
 impl Handler for NoAgents {

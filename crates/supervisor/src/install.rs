@@ -16,7 +16,7 @@ const ENVIRONMENT: &str = "/etc/muster-supervisor/environment";
 const UNIT: &str = "/etc/systemd/system/muster-supervisor.service";
 const STATE: &str = "/var/lib/muster-supervisor";
 
-/// What to install.
+/// Options for installing the supervisor.
 pub struct Install {
     /// The OpAMP endpoint.
     pub server: String,
@@ -50,7 +50,7 @@ impl Sources for Install {
 }
 
 impl Install {
-    /// Installs, enables and starts the unit. Returns what it did, one line each. Running it again is safe.
+    /// Installs, enables and starts the unit. Returns one line per step performed. Idempotent.
     pub fn run(&self) -> Result<Vec<String>, String> {
         let collector = self.collector()?;
         let config = self.config(&collector);
@@ -59,24 +59,24 @@ impl Install {
         let program = std::env::current_exe().map_err(|error| format!("cannot find this binary: {error}"))?;
         let account = if self.root.is_none() { Some(prepare_system()?) } else { None };
         let group = account.as_ref().map(|user| user.gid.as_raw());
-        let mut done = Vec::new();
+        let mut steps = Vec::new();
         if self.force || !self.path(CONFIG).exists() {
-            done.push(self.write(CONFIG, &config, 0o640, group)?);
+            steps.push(self.write(CONFIG, &config, 0o640, group)?);
         } else {
-            done.push(format!("Kept {CONFIG}; --force replaces it"));
+            steps.push(format!("Kept {CONFIG}; --force replaces it"));
         }
         if let Some(ca) = &self.ca_pem {
-            done.push(self.write(CA, &format!("{}\n", ca.trim_end()), 0o644, None)?);
+            steps.push(self.write(CA, &format!("{}\n", ca.trim_end()), 0o644, None)?);
         }
-        done.push(self.write(ENVIRONMENT, &self.environment(), 0o600, None)?);
-        done.push(self.write(UNIT, &unit(&program), 0o644, None)?);
+        steps.push(self.write(ENVIRONMENT, &self.environment(), 0o600, None)?);
+        steps.push(self.write(UNIT, &unit(&program), 0o644, None)?);
         if account.is_some() {
             execute("systemctl", &["daemon-reload"])?;
             execute("systemctl", &["enable", "--quiet", NAME])?;
             execute("systemctl", &["restart", NAME])?;
-            done.push(format!("Started {NAME}.service; follow it with: journalctl -fu {NAME}"));
+            steps.push(format!("Started {NAME}.service; follow it with: journalctl -fu {NAME}"));
         }
-        Ok(done)
+        Ok(steps)
     }
 
     fn check(&self, config: &str) -> Result<(), String> {
@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_collector_without_the_opamp_extension_is_named() {
+    fn missing_collector_components_are_reported() {
         let core = "buildinfo:\n    command: otelcol\nreceivers:\n    - name: nop\n      module: a\n\
             exporters:\n    - name: debug\n    - name: nop\nextensions:\n    - name: zpages\n";
         assert_eq!(missing_components(core), ["the opamp extension"]);

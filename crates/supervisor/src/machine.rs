@@ -1,5 +1,5 @@
-//! Every decision about the agent's process: start, backoff, hang detection, and the trial of a candidate.
-//! No I/O and no clock: inputs come with the time, and actions go out in order.
+//! The agent process state machine: start, backoff, hang detection, and the trial of a candidate. It has no I/O and no
+//! clock: inputs carry the time, and actions are emitted in order.
 //!
 //! ```text
 //! Propose ─▶ Validating ─▶ Watching ─ healthy for the window, and still responsive ─▶ Committing ─▶ Accept
@@ -58,7 +58,7 @@ pub(crate) enum Input {
     /// The agent sent a message, or a health check finished.
     Responded,
     ReloadFailed(String),
-    /// The process and its whole group are gone.
+    /// The process and its whole process group have exited.
     Exited(String),
     Timer,
     Shutdown,
@@ -100,11 +100,11 @@ enum Process {
 #[derive(Debug)]
 struct Run {
     started: Moment,
-    /// Since when it is healthy, or why it is not.
+    /// The time since which the agent has been healthy, or why it is unhealthy.
     health: Result<Moment, String>,
     /// Until this deadline the agent may be unhealthy without consequence. `None` once it passed or the window did.
     grace: Option<Moment>,
-    /// It has been healthy for a whole window.
+    /// The agent has been healthy for a whole window.
     proven: bool,
     checked: Moment,
     check_pending: bool,
@@ -185,14 +185,15 @@ impl Machine {
             (Input::Exited(reason), _) => self.exited(now, reason),
             (Input::Timer, _) => self.timer(now),
             (Input::Shutdown, _) => {
-                (self.shutting_down, self.trial) = (true, None);
+                self.shutting_down = true;
+                self.trial = None;
                 self.switch(now, false);
             }
             (Input::Validated(_) | Input::Committed(_) | Input::ReloadFailed(_), _) => {}
         }
     }
 
-    /// The trial that the process's behaviour counts for.
+    /// The trial that the process's behaviour is attributed to.
     fn watched(&self) -> Option<Transition> {
         self.trial.filter(|(_, stage)| *stage != Stage::Validating).map(|(transition, _)| transition)
     }
@@ -208,7 +209,8 @@ impl Machine {
                 if run.proven && run.health.is_ok() {
                     self.commit();
                 } else {
-                    (run.proven, run.grace) = (false, Some(now + self.timing.startup));
+                    run.proven = false;
+                    run.grace = Some(now + self.timing.startup);
                 }
             }
             Process::Up(run) if transition == Transition::Reload && run.health.is_ok() => {
@@ -272,7 +274,8 @@ impl Machine {
         self.trial = None;
         self.actions.push_back(Action::Accept);
         if transition != Transition::None {
-            (self.idle, self.restarts) = (transition == Transition::Stop, 0);
+            self.idle = transition == Transition::Stop;
+            self.restarts = 0;
         }
         if self.idle {
             self.actions.push_back(Action::ReportIdle);
@@ -313,9 +316,11 @@ impl Machine {
 
     fn responded(&mut self, now: Moment) {
         let Process::Up(run) = &mut self.process else { return };
-        (run.checked, run.check_pending) = (now, false);
+        run.checked = now;
+        run.check_pending = false;
         if run.health.as_ref().is_ok_and(|since| now >= *since + self.timing.healthy_window) {
-            (run.proven, run.grace) = (true, None);
+            run.proven = true;
+            run.grace = None;
             self.commit();
         }
     }
@@ -323,9 +328,9 @@ impl Machine {
     fn exited(&mut self, now: Moment, reason: String) {
         match self.process {
             Process::Up(_) => {
-                self.note_uptime(now);
+                self.reset_backoff_if_stable(now);
                 self.process = Process::Down;
-                if self.blame(now, reason) {
+                if self.handle_failure(now, reason) {
                     self.back_off(now);
                 }
             }
@@ -336,13 +341,13 @@ impl Machine {
     }
 
     /// Handles a crash or hang. Returns whether it was the current plan's, as opposed to a candidate's.
-    fn blame(&mut self, now: Moment, reason: String) -> bool {
+    fn handle_failure(&mut self, now: Moment, reason: String) -> bool {
         let current = self.watched().is_none_or(|transition| transition == Transition::None);
         self.fail_unhealthy(now, reason);
         current
     }
 
-    fn note_uptime(&mut self, now: Moment) {
+    fn reset_backoff_if_stable(&mut self, now: Moment) {
         if matches!(&self.process, Process::Up(run) if now - run.started >= STABLE_AFTER) {
             self.restarts = 0;
         }
@@ -361,9 +366,9 @@ impl Machine {
                 self.actions.push_back(Action::Kill);
             }
             Process::Up(run) if now >= run.next_check(&self.timing) && run.check_pending => {
-                self.note_uptime(now);
+                self.reset_backoff_if_stable(now);
                 self.process = Process::Stopping { kill_at: None, backoff: true };
-                self.blame(
+                self.handle_failure(
                     now,
                     format!("the agent did not respond for {:?} and was killed", self.timing.startup),
                 );
@@ -378,7 +383,8 @@ impl Machine {
                 }
             }
             Process::Up(run) if now >= run.next_check(&self.timing) => {
-                (run.checked, run.check_pending) = (now, true);
+                run.checked = now;
+                run.check_pending = true;
                 self.actions.push_back(Action::Check);
             }
             _ => {}

@@ -22,17 +22,17 @@ pub(crate) struct Recent(Arc<Mutex<VecDeque<u8>>>);
 
 impl Recent {
     pub(crate) fn push(&self, line: &str) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.extend(line.as_bytes());
-        if let Some(excess) = kept.len().checked_sub(RECENT_BYTES) {
-            // Whole lines only: the rest of a secret could not be masked.
-            let end = kept.range(excess..).position(|byte| *byte == b'\n');
-            let end = end.map_or(kept.len(), |end| excess + end + 1);
-            kept.drain(..end);
+        let mut buffer = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        buffer.extend(line.as_bytes());
+        if let Some(excess) = buffer.len().checked_sub(RECENT_BYTES) {
+            // Drop whole lines only: a partial secret could not be masked.
+            let end = buffer.range(excess..).position(|byte| *byte == b'\n');
+            let end = end.map_or(buffer.len(), |end| excess + end + 1);
+            buffer.drain(..end);
         }
     }
 
-    /// With secrets masked.
+    /// Returns the output with secrets masked.
     pub(crate) fn text(&self) -> String {
         let bytes = Vec::from(self.0.lock().unwrap_or_else(PoisonError::into_inner).clone());
         let text = String::from_utf8_lossy(&bytes);
@@ -169,11 +169,11 @@ mod tests {
 
     #[test]
     fn the_log_keeps_two_generations() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut log = Log::new(Some(folder.path().join("agent.log")));
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = Log::new(Some(dir.path().join("agent.log")));
         let line = "x".repeat(1 << 20);
         (0..25).for_each(|_| log.write(&line).unwrap());
-        let size = |name| folder.path().join(name).metadata().unwrap().len() >> 20;
+        let size = |name| dir.path().join(name).metadata().unwrap().len() >> 20;
         assert_eq!((size("agent.log"), size("agent.log.1")), (5, 10));
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct Desired {
     pub(crate) remote: Option<wire::AgentRemoteConfig>,
     pub(crate) telemetry: TelemetrySettings,
     pub(crate) connections: OtherConnections,
-    /// The local files as last read, by path. For any other, the copy in the settings counts.
+    /// The local files as last read, by path. Files not listed here use the copy in the settings.
     pub(crate) local: Files,
     pub(crate) executable: PathBuf,
     pub(crate) instance_uid: InstanceUid,
@@ -26,7 +26,8 @@ pub(crate) struct Desired {
 }
 
 impl Desired {
-    /// Reads `agent.config_files` again. A file that is private to root, gone or not YAML keeps its last content.
+    /// Reads `agent.config_files` again. A file that is readable only by root, missing or invalid YAML keeps its last
+    /// content.
     pub(crate) fn reread(&mut self, mode: &Mode) {
         for path in mode.local_paths() {
             let read = std::fs::read(path).map_err(|error| error.to_string()).and_then(|bytes| match mode {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use model::document::tree::{Node, Value};
 
-/// How every refusal begins.
+/// Prefix of every rejection message.
 pub(crate) const REFUSED: &str = "refused by the supervisor's allow list";
 
 pub(crate) const SECTIONS: [&str; 5] = ["receivers", "processors", "exporters", "connectors", "extensions"];
@@ -49,7 +49,7 @@ impl Policy {
 
     fn check_components(&self, remote: &Node) -> Result<(), String> {
         for section in SECTIONS {
-            let Some(node) = remote.get(section).filter(|node| !node.is_nothing()) else { continue };
+            let Some(node) = remote.get(section).filter(|node| !node.is_null_or_empty()) else { continue };
             if node.entries().is_empty() {
                 return Err(format!("{section} must be a map"));
             }
@@ -67,7 +67,7 @@ impl Policy {
 
     fn walk<'a>(&self, node: &'a Node, keys: &mut Vec<&'a str>, resolve: Resolve<'_>) -> Result<(), String> {
         match &node.value {
-            Value::Scalar(_) if node.is_nothing() => Ok(()),
+            Value::Scalar(_) if node.is_null_or_empty() => Ok(()),
             Value::Scalar(scalar) => self
                 .check_value(&scalar.text, keys, resolve)
                 .map_err(|reason| format!("{}: {reason}", keys.join("."))),

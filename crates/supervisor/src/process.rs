@@ -24,7 +24,7 @@ const WATCHDOG: &str = "trap '' HUP INT TERM; read -r _; kill -TERM 0; sleep 2; 
 /// Bounds the waits for a killed group and for its output. A process that left the group can keep the pipe open.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What happens to one process.
+/// An event from one process.
 pub(crate) enum Event {
     /// `Err` describes a non-zero exit.
     Exited(Result<(), String>),

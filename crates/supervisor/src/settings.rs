@@ -53,7 +53,7 @@ pub struct Settings {
     pub debug_logs: bool,
     /// `telemetry.logs.encoding` is `json`.
     pub json_logs: bool,
-    /// Keys that were ignored, and similar remarks for the log.
+    /// Warnings for the log, such as ignored keys.
     pub warnings: Vec<String>,
     pub(crate) server: Server,
     pub(crate) capabilities: AgentCapabilities,
@@ -178,7 +178,7 @@ impl Settings {
         let tree = crate::yaml::parse(bytes)?;
         let context = Context { sources, warnings: Default::default() };
         let root = Field::root(tree.as_deref(), &context);
-        root.only(&[
+        root.deny_unknown(&[
             "server",
             "capabilities",
             "agent",
@@ -192,10 +192,10 @@ impl Settings {
         let (agent, mode) = agent::parse(&root.get("agent"))?;
         let (allow, telemetry) = (root.get("allow"), root.get("telemetry"));
         let logs = telemetry.get("logs");
-        telemetry.known(&["logs"])?;
-        logs.known(&["level", "encoding"])?;
-        root.get("storage").known(&["directory"])?;
-        root.get("healthcheck").known(&["endpoint"])?;
+        telemetry.warn_unknown(&["logs"])?;
+        logs.warn_unknown(&["level", "encoding"])?;
+        root.get("storage").warn_unknown(&["directory"])?;
+        root.get("healthcheck").warn_unknown(&["endpoint"])?;
         let storage = root.get("storage").get("directory").text()?;
         Ok(Self {
             run_as: root.get("agent").get("run_as").text()?,
@@ -252,7 +252,7 @@ impl Settings {
 }
 
 fn capabilities(field: &Field<'_>, agent: &Agent) -> Result<AgentCapabilities, String> {
-    field.known(&CAPABILITIES.map(|(key, ..)| key))?;
+    field.warn_unknown(&CAPABILITIES.map(|(key, ..)| key))?;
     let mut set = AgentCapabilities::default().with(Bit::ReportsStatus);
     for (key, default, bits) in CAPABILITIES {
         if field.get(key).flag(default)? {
@@ -271,9 +271,9 @@ fn capabilities(field: &Field<'_>, agent: &Agent) -> Result<AgentCapabilities, S
 /// A misspelt restriction must not be ignored, so unknown keys are errors here.
 fn policy(allow: &Field<'_>, mode: &Mode) -> Result<Policy, String> {
     if matches!(mode, Mode::Generic(_)) {
-        return allow.only(&["hosts"]).map(|()| Policy::default());
+        return allow.deny_unknown(&["hosts"]).map(|()| Policy::default());
     }
-    allow.only(&["components", "paths", "executables", "hosts"])?;
+    allow.deny_unknown(&["components", "paths", "executables", "hosts"])?;
     let absolute = |field: Field<'_>| match field.optional_list()? {
         Some(paths) if paths.iter().any(|path| !path.starts_with('/')) => {
             Err(field.error("expected absolute paths"))
@@ -281,7 +281,7 @@ fn policy(allow: &Field<'_>, mode: &Mode) -> Result<Policy, String> {
         paths => Ok(paths.map(|paths| paths.into_iter().map(PathBuf::from).collect())),
     };
     let components = allow.get("components");
-    components.only(&SECTIONS)?;
+    components.deny_unknown(&SECTIONS)?;
     let mut types = Vec::new();
     for section in SECTIONS {
         types.extend(components.get(section).list()?.into_iter().map(|name| (section, name)));

@@ -147,9 +147,9 @@ mod tests {
 
     #[test]
     fn rewriting_a_directory_follows_no_symbolic_link() {
-        let (folder, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fs::write(outside.path().join("a.conf"), "precious").unwrap();
-        let storage = Storage::open(folder.path().join("muster")).unwrap();
+        let storage = Storage::open(dir.path().join("muster")).unwrap();
         let files = Files::from([("a.conf".to_owned(), "new".into())]);
         for link in ["config", "config/inner"] {
             std::os::unix::fs::symlink(outside.path(), storage.directory.join(link)).unwrap();

@@ -1,4 +1,4 @@
-//! The OpAMP client towards the server. Its hooks turn offers into [`Job`]s and wait for the trial's result.
+//! The OpAMP client that connects to the server. Its hooks turn offers into `Job`s and wait for the trial's result.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -40,7 +40,7 @@ impl Jobs {
     fn submit(&self, change: Change) -> HookFuture {
         let (reply, result) = oneshot::channel();
         let _ = self.0.send(Job { change, reply: Some(reply) });
-        // A shutdown gives no verdict: the offer is tried again at the next start.
+        // A shutdown produces no result, so the offer is tried again at the next start.
         Box::pin(async move {
             match result.await {
                 Ok(result) => result,
@@ -110,7 +110,7 @@ pub(crate) fn own_telemetry(settings: &Settings) -> Result<Option<OwnTelemetry>,
         .map_err(|error| error.to_string())
 }
 
-/// Everything but the agent's identity and first status.
+/// Configures everything except the agent's identity and initial status.
 pub(crate) fn builder(
     settings: &Settings,
     storage: &Path,

@@ -1,4 +1,4 @@
-//! A certificate authority that lives for one test, and server certificates from it.
+//! A per-test CA and the server certificates that it issues.
 
 use std::sync::Arc;
 
@@ -7,13 +7,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::server::WebPkiClientVerifier;
 use time::{Duration, OffsetDateTime};
 
-/// A certificate authority.
+/// A self-signed test CA.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// An authority of that name.
     pub fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -23,41 +22,44 @@ impl Authority {
         Self { issuer }
     }
 
-    /// The authority's certificate as PEM.
+    /// The CA certificate as PEM.
     pub fn pem(&self) -> String {
         self.issuer.pem()
     }
 
-    /// The authority's certificate as DER.
+    /// The CA certificate as DER.
     pub fn der(&self) -> CertificateDer<'static> {
         self.issuer.der().clone()
     }
 
-    /// A certificate and key for some names, as PEM.
+    /// Issues a certificate for `names` and returns it with its key, as PEM.
     pub fn issue_pem(&self, names: &[&str]) -> (String, String) {
         let (certificate, key) = self.issue(names);
         (certificate.pem(), key.serialize_pem())
     }
 
-    /// TLS settings for a server with some names. It shows its authority's certificate too.
+    /// Server TLS configuration for `names`. The chain includes the CA certificate.
     pub fn server_config(&self, names: &[&str]) -> rustls::ServerConfig {
-        self.shown(self.issue(names))
+        self.server_config_with_chain(self.issue(names))
     }
 
-    /// The same with a certificate that is valid from and until so many days from now.
+    /// Like `server_config`, with a validity period given in days relative to the current time.
     pub fn server_config_valid(&self, names: &[&str], (from, until): (i64, i64)) -> rustls::ServerConfig {
         let now = OffsetDateTime::now_utc();
         let valid = (now + Duration::days(from), now + Duration::days(until));
-        self.shown(self.issue_valid(names, Some(valid)))
+        self.server_config_with_chain(self.issue_valid(names, Some(valid)))
     }
 
-    fn shown(&self, (certificate, key): (rcgen::Certificate, KeyPair)) -> rustls::ServerConfig {
+    fn server_config_with_chain(
+        &self,
+        (certificate, key): (rcgen::Certificate, KeyPair),
+    ) -> rustls::ServerConfig {
         let chain = vec![certificate.der().clone(), self.der()];
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         server_config(chain, key)
     }
 
-    /// The same for a server that lets in only clients with a certificate of this authority.
+    /// Server TLS configuration that requires a client certificate from this CA.
     pub fn server_config_for_clients(&self, names: &[&str]) -> rustls::ServerConfig {
         let (certificate, key) = self.issue(names);
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
@@ -87,19 +89,20 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(names).unwrap();
         if let Some((from, until)) = valid {
-            (params.not_before, params.not_after) = (from, until);
+            params.not_before = from;
+            params.not_after = until;
         }
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         (certificate, key)
     }
 }
 
-/// TLS settings for a server that signed its certificate itself.
+/// Server TLS configuration with a self-signed certificate.
 pub fn self_signed(names: &[&str]) -> rustls::ServerConfig {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    let made = rcgen::generate_simple_self_signed(names).unwrap();
-    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
-    server_config(vec![made.cert.der().clone()], key)
+    let generated = rcgen::generate_simple_self_signed(names).unwrap();
+    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der()));
+    server_config(vec![generated.cert.der().clone()], key)
 }
 
 fn server_config(chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) -> rustls::ServerConfig {

@@ -1,57 +1,57 @@
-//! Every step of a test has a deadline, so that a test that waits in vain fails with a sentence instead of hanging.
-//! A test waits for a state, never for a moment: where nothing tells of the state, it looks again and again.
+//! Deadlines for test steps, so that a stuck test fails with a message instead of hanging. Tests wait for a state,
+//! never for a fixed time, and poll where there is no notification.
 
 use std::future::Future;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long any step may take, even on a busy machine.
+/// Timeout for any step, generous enough for a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Between two looks.
-const PAUSE: Duration = Duration::from_millis(5);
+/// Initial polling interval.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Polling slows down to this, because each API request costs a debug build milliseconds of CPU time.
-const MAX_PAUSE: Duration = Duration::from_millis(100);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Waits for a step.
+/// Awaits `step`.
 ///
 /// # Panics
-/// With `what` when it does not come within [`DEADLINE`].
-pub async fn soon<T>(what: &str, step: impl Future<Output = T>) -> T {
-    within(DEADLINE, what, step).await
+/// With `description` if it does not complete within `DEADLINE`.
+pub async fn with_deadline<T>(description: &str, step: impl Future<Output = T>) -> T {
+    within(DEADLINE, description, step).await
 }
 
-/// Looks until a condition holds.
+/// Polls until `condition` holds.
 ///
 /// # Panics
-/// With `what` when it does not hold within [`DEADLINE`].
-pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    found(what, async || holds().then_some(())).await;
+/// With `description` if it does not hold within `DEADLINE`.
+pub async fn until(description: &str, mut condition: impl FnMut() -> bool) {
+    until_some(description, async || condition().then_some(())).await;
 }
 
-/// Looks until a condition holds that is asked for.
+/// Polls until an async `condition` holds.
 ///
 /// # Panics
-/// With `what` when it does not hold within [`DEADLINE`].
-pub async fn until_async(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    found(what, async || holds().await.then_some(())).await;
+/// With `description` if it does not hold within `DEADLINE`.
+pub async fn until_async(description: &str, mut condition: impl AsyncFnMut() -> bool) {
+    until_some(description, async || condition().await.then_some(())).await;
 }
 
-/// Looks until there is something to be found, and gives it.
+/// Polls until `poll` returns `Some`, and returns the value.
 ///
 /// # Panics
-/// With `what` when it is not there within [`DEADLINE`].
-pub async fn found<T>(what: &str, look: impl AsyncFnMut() -> Option<T>) -> T {
-    within(DEADLINE, what, look_for(look)).await
+/// With `description` if there is no value within `DEADLINE`.
+pub async fn until_some<T>(description: &str, poll: impl AsyncFnMut() -> Option<T>) -> T {
+    within(DEADLINE, description, poll_until_some(poll)).await
 }
 
-/// Looks until there is something to be found; without an end, so put it into [`within`].
-pub async fn look_for<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
+/// Polls until `poll` returns `Some`. Has no deadline, so wrap it in `within`.
+pub async fn poll_until_some<T>(mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
-        if let Some(found) = look().await {
-            return found;
+        if let Some(value) = poll().await {
+            return value;
         }
         pause(started).await;
     }
@@ -59,17 +59,17 @@ pub async fn look_for<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
 
 /// Sleeps between two polls of a wait that began at `started`.
 pub(crate) async fn pause(started: Instant) {
-    tokio::time::sleep((started.elapsed() / 8).clamp(PAUSE, MAX_PAUSE)).await;
+    tokio::time::sleep((started.elapsed() / 8).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
 }
 
-/// Waits for a step that may take longer than others.
+/// Awaits `step` with a custom timeout.
 ///
 /// # Panics
-/// With `what` when it does not come in time.
-pub async fn within<T>(limit: Duration, what: &str, step: impl Future<Output = T>) -> T {
-    // On the heap: what a test waits for may be a whole agent, too large to be copied from frame to frame.
+/// With `description` if it does not complete within `limit`.
+pub async fn within<T>(limit: Duration, description: &str, step: impl Future<Output = T>) -> T {
+    // Boxed, because the future may hold a whole agent, which is too large to copy between stack frames.
     match tokio::time::timeout(limit, Box::pin(step)).await {
         Ok(value) => value,
-        Err(_) => panic!("waited {limit:?} in vain for {what}"),
+        Err(_) => panic!("waited {limit:?} in vain for {description}"),
     }
 }

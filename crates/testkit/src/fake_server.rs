@@ -1,5 +1,5 @@
-//! A listener on a port of the kernel's choice, with or without TLS. A test is the server's script: it accepts a
-//! connection, reads what came and answers what it likes; see [`Peer`]. Nothing here checks or repairs that.
+//! A listener on an ephemeral port, with or without TLS. The test scripts the server: it accepts a connection, reads
+//! the request and sends any response; see `Peer`. Nothing here validates or corrects the traffic.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,9 +7,9 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-use crate::{Peer, soon};
+use crate::{Peer, with_deadline};
 
-/// A server that does what a test says.
+/// A server scripted by a test.
 pub struct FakeServer {
     listener: TcpListener,
     address: SocketAddr,
@@ -30,30 +30,29 @@ impl FakeServer {
         Self { tls, ..Self::plain().await }
     }
 
-    /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// A URL of it, with the host as an address.
+    /// The OpAMP URL, with the IP address as host.
     pub fn url(&self, scheme: &str) -> String {
         format!("{scheme}://{}/v1/opamp", self.address)
     }
 
-    /// A URL of it, with another name for the host.
+    /// The OpAMP URL, with a different host name.
     pub fn url_for(&self, scheme: &str, host: &str) -> String {
         format!("{scheme}://{host}:{}/v1/opamp", self.address.port())
     }
 
-    /// The next connection, after its TLS handshake.
+    /// Accepts the next connection, including its TLS handshake.
     pub async fn accept(&self) -> Peer {
-        soon("a connection", async {
+        with_deadline("a connection", async {
             loop {
                 let stream = self.accept_tcp().await;
                 match &self.tls {
                     None => return Peer::new(Box::new(stream)),
                     Some(tls) => {
-                        // A client that does not trust us is not the connection that the test waits for.
+                        // Skip clients that reject the certificate: the test waits for a successful handshake.
                         if let Ok(stream) = tls.accept(stream).await {
                             return Peer::new(Box::new(stream));
                         }
@@ -64,22 +63,22 @@ impl FakeServer {
         .await
     }
 
-    /// The next connection as it is, also where TLS is spoken.
+    /// Accepts the next TCP connection without a TLS handshake.
     pub async fn accept_tcp(&self) -> TcpStream {
-        let (stream, _) = soon("a TCP connection", self.listener.accept()).await.unwrap();
+        let (stream, _) = with_deadline("a TCP connection", self.listener.accept()).await.unwrap();
         stream.set_nodelay(true).unwrap();
         stream
     }
 
-    /// Tries one TLS handshake and says whether the client went along.
+    /// Attempts one TLS handshake. Fails if the client aborts it.
     pub async fn handshake(&self) -> Result<Peer, std::io::Error> {
         let stream = self.accept_tcp().await;
         let tls = self.tls.as_ref().expect("a server with TLS");
-        let stream = soon("a TLS handshake", tls.accept(stream)).await?;
+        let stream = with_deadline("a TLS handshake", tls.accept(stream)).await?;
         Ok(Peer::new(Box::new(stream)))
     }
 
-    /// Whether a connection waits to be accepted now.
+    /// Whether a connection is waiting to be accepted.
     pub async fn has_waiting(&self) -> bool {
         let accepted = std::pin::pin!(self.listener.accept());
         matches!(

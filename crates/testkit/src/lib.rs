@@ -1,9 +1,8 @@
-//! For tests only: peers that do exactly what they are told, also what no library would do.
+//! Test support: scripted peers, which can also misbehave in ways that no library allows.
 //!
-//! [`raw`] is a client on bare sockets, for tests of servers; [`Obedient`] is an agent on it and [`Operator`] somebody
-//! at the API; [`SimHost`] is a host without an engine. [`FakeServer`] is a server on bare sockets, for
-//! tests of clients, and [`Peer`] one of its connections, with HTTP and WebSocket written by hand. [`deadline`] waits
-//! for all that a test waits for.
+//! `raw` is a raw-socket client for testing servers. `SimAgent` is an agent built on it, `Operator` is an API client,
+//! and `SimHost` is a host without a Docker engine. `FakeServer` is a raw-socket server for testing clients, and `Peer`
+//! is one of its connections, with minimal HTTP and WebSocket implementations. `deadline` has the wait helpers.
 
 #![allow(
     clippy::unwrap_used,
@@ -24,11 +23,11 @@ pub mod sim_host;
 pub mod websocket;
 
 pub use certificates::Authority;
-pub use deadline::{DEADLINE, found, look_for, soon, until, until_async, within};
+pub use deadline::{DEADLINE, poll_until_some, until, until_async, until_some, with_deadline, within};
 pub use fake_server::FakeServer;
-pub use obedient::Obedient;
+pub use obedient::SimAgent;
 pub use operator::Operator;
 pub use peer::{Peer, Request};
 pub use postgres::Postgres;
-pub use sim_host::{Fate, Machine, Opening, SimHost};
+pub use sim_host::{HelloOptions, ImageBehavior, Machine, SimHost};
 pub use websocket::{Frame, opcode};

@@ -1,5 +1,5 @@
-//! An agent that does what it is offered: it applies every configuration, fails at those that hold the word `broken`,
-//! and falls ill of those that hold `poison`. It comes back when its connection ends, with what it has.
+//! A simulated agent that applies every configuration it is offered. It fails on those that contain `broken` and
+//! becomes unhealthy on those that contain `poison`. It reconnects after a disconnect and keeps its state.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -16,50 +16,54 @@ use tokio::task::JoinHandle;
 
 use crate::raw::Connection;
 
-/// How long it waits before it tries to connect again.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Delay before reconnecting.
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
 
-/// The text that [`RemoteConfigStatus::error_message`] has after a failure.
+/// The `RemoteConfigStatus::error_message` reported after a failure.
 pub const FAILURE: &str = "no exporter \"broken\"";
 
-/// A running agent. It ends when this is dropped.
+/// A running simulated agent. Stops on drop.
 #[derive(Debug)]
-pub struct Obedient {
-    seen: Arc<Mutex<Seen>>,
+pub struct SimAgent {
+    state: Arc<Mutex<AgentState>>,
     task: JoinHandle<()>,
 }
 
-/// What an agent went through.
+/// State that persists across reconnects.
 #[derive(Debug, Default)]
-struct Seen {
+struct AgentState {
     /// The body of the first file of each offer, "" for the empty configuration.
     offers: Vec<String>,
-    /// What it has.
-    held: Option<RemoteConfigStatus>,
-    /// What it runs.
-    runs: String,
-    ill: bool,
+    remote_config_status: Option<RemoteConfigStatus>,
+    /// Body of the effective configuration.
+    effective_config: String,
+    unhealthy: bool,
 }
 
-impl Drop for Obedient {
+impl Drop for SimAgent {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Obedient {
-    /// Starts agent `number`, which shows this enrolment token. `held`: hash and body of a configuration that it has.
-    pub fn start(server: SocketAddr, token: &str, number: u32, held: Option<(&[u8], &str)>) -> Self {
-        let runs = held.map_or("receivers: {}\n", |(_, body)| body).to_owned();
-        let held = held.map(|(hash, _)| status(hash.to_vec().into(), false));
-        let seen = Arc::new(Mutex::new(Seen { held, runs, ..Seen::default() }));
-        let task = tokio::spawn(live(server, format!("Bearer {token}"), number, seen.clone()));
-        Self { seen, task }
+impl SimAgent {
+    /// Starts agent `number` with an enrolment token. `applied` is the hash and body of a configuration that it already
+    /// runs.
+    pub fn start(server: SocketAddr, token: &str, number: u32, applied: Option<(&[u8], &str)>) -> Self {
+        let effective_config = applied.map_or("receivers: {}\n", |(_, body)| body).to_owned();
+        let applied = applied.map(|(hash, _)| status(hash.to_vec().into(), false));
+        let state = Arc::new(Mutex::new(AgentState {
+            remote_config_status: applied,
+            effective_config,
+            ..AgentState::default()
+        }));
+        let task = tokio::spawn(run(server, format!("Bearer {token}"), number, state.clone()));
+        Self { state, task }
     }
 
-    /// What it was offered, in order: the body of the first file, or "" for the empty configuration.
+    /// Returns the offers received, in order: the body of the first file, or "" for the empty configuration.
     pub fn offers(&self) -> Vec<String> {
-        self.seen.lock().unwrap().offers.clone()
+        self.state.lock().unwrap().offers.clone()
     }
 }
 
@@ -71,22 +75,22 @@ pub fn uid(number: u32) -> InstanceUid {
     InstanceUid::try_from_slice(&bytes).unwrap()
 }
 
-async fn live(server: SocketAddr, authorization: String, number: u32, seen: Arc<Mutex<Seen>>) {
+async fn run(server: SocketAddr, authorization: String, number: u32, state: Arc<Mutex<AgentState>>) {
     loop {
         if let Ok(stream) = tokio::net::TcpStream::connect(server).await {
             let mut socket = Connection::over(stream);
             let headers = [("authorization", authorization.as_str())];
             if socket.try_upgrade("/v1/opamp", &headers).await {
-                session(&mut socket, number, &seen).await;
+                session(&mut socket, number, &state).await;
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RECONNECT_DELAY).await;
     }
 }
 
-async fn session(socket: &mut Connection, number: u32, seen: &Mutex<Seen>) {
+async fn session(socket: &mut Connection, number: u32, state: &Mutex<AgentState>) {
     let mut sequence_num = 0;
-    let mut next = Some(full(number, &seen.lock().unwrap()));
+    let mut next = Some(full_report(number, &state.lock().unwrap()));
     loop {
         if let Some(report) = next.take() {
             let report = AgentToServer { sequence_num, ..report };
@@ -96,7 +100,7 @@ async fn session(socket: &mut Connection, number: u32, seen: &Mutex<Seen>) {
             }
         }
         match socket.wait().await {
-            Some(frame) if frame.opcode == 2 => next = obey(number, frame.message(), seen),
+            Some(frame) if frame.opcode == 2 => next = handle_message(number, frame.message(), state),
             Some(frame) if frame.opcode == 9 => {
                 if !socket.try_send(10, &frame.payload).await {
                     return;
@@ -109,7 +113,7 @@ async fn session(socket: &mut Connection, number: u32, seen: &Mutex<Seen>) {
     }
 }
 
-fn full(number: u32, seen: &Seen) -> AgentToServer {
+fn full_report(number: u32, state: &AgentState) -> AgentToServer {
     AgentToServer {
         agent_description: Some(AgentDescription {
             identifying_attributes: vec![
@@ -118,7 +122,7 @@ fn full(number: u32, seen: &Seen) -> AgentToServer {
             ],
             non_identifying_attributes: vec![attribute("host.name", format!("host-{number}"))],
         }),
-        ..report(number, seen)
+        ..report(number, state)
     }
 }
 
@@ -126,8 +130,8 @@ fn attribute(key: &str, value: String) -> KeyValue {
     KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(Value::StringValue(value)) }) }
 }
 
-/// What it says of itself whenever something changed.
-fn report(number: u32, seen: &Seen) -> AgentToServer {
+/// The status report sent after every change.
+fn report(number: u32, state: &AgentState) -> AgentToServer {
     let bits = [
         Bit::ReportsStatus,
         Bit::ReportsHealth,
@@ -135,13 +139,13 @@ fn report(number: u32, seen: &Seen) -> AgentToServer {
         Bit::AcceptsRemoteConfig,
         Bit::ReportsRemoteConfig,
     ];
-    let file = AgentConfigFile { body: seen.runs.clone().into(), ..AgentConfigFile::default() };
+    let file = AgentConfigFile { body: state.effective_config.clone().into(), ..AgentConfigFile::default() };
     let files = AgentConfigMap { config_map: [(String::new(), file)].into() };
     AgentToServer {
         instance_uid: uid(number).to_bytes(),
         capabilities: bits.iter().fold(0, |bits, bit| bits | *bit as u64),
-        health: Some(ComponentHealth { healthy: !seen.ill, ..ComponentHealth::default() }),
-        remote_config_status: seen.held.clone(),
+        health: Some(ComponentHealth { healthy: !state.unhealthy, ..ComponentHealth::default() }),
+        remote_config_status: state.remote_config_status.clone(),
         effective_config: Some(EffectiveConfig { config_map: Some(files) }),
         ..AgentToServer::default()
     }
@@ -155,19 +159,19 @@ fn status(hash: Bytes, failed: bool) -> RemoteConfigStatus {
     }
 }
 
-fn obey(number: u32, message: ServerToAgent, seen: &Mutex<Seen>) -> Option<AgentToServer> {
-    let mut seen = seen.lock().unwrap();
+fn handle_message(number: u32, message: ServerToAgent, state: &Mutex<AgentState>) -> Option<AgentToServer> {
+    let mut state = state.lock().unwrap();
     let Some(offer) = message.remote_config else {
-        return (message.flags & 1 != 0).then(|| full(number, &seen));
+        return (message.flags & 1 != 0).then(|| full_report(number, &state));
     };
     let files = offer.config.unwrap_or_default().config_map;
     let body = files.into_values().next().map(|file| String::from_utf8(file.body.to_vec()).unwrap());
     let body = body.unwrap_or_default();
-    seen.held = Some(status(offer.config_hash, body.contains("broken")));
-    seen.ill = body.contains("poison");
+    state.remote_config_status = Some(status(offer.config_hash, body.contains("broken")));
+    state.unhealthy = body.contains("poison");
     if !body.contains("broken") {
-        seen.runs.clone_from(&body);
+        state.effective_config.clone_from(&body);
     }
-    seen.offers.push(body);
-    Some(if message.flags & 1 != 0 { full(number, &seen) } else { report(number, &seen) })
+    state.offers.push(body);
+    Some(if message.flags & 1 != 0 { full_report(number, &state) } else { report(number, &state) })
 }

@@ -1,4 +1,4 @@
-//! An operator who speaks JSON to the API, over a connection for each call.
+//! A JSON API client that opens one connection per call.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::DEADLINE;
 use crate::raw::Connection;
 
-/// An operator's session.
+/// A logged-in API session.
 #[derive(Debug, Clone)]
 pub struct Operator {
     console: SocketAddr,
@@ -15,22 +15,21 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// Logs in.
     pub async fn log_in(console: SocketAddr, user: &str, password: &str) -> Self {
         let login = json!({ "username": user, "password": password, "want_token": true });
-        let stranger = Self { console, authorization: String::new() };
-        let session = stranger.done("POST", "/session", login).await;
-        Self { authorization: format!("Bearer {}", session["token"].as_str().unwrap()), ..stranger }
+        let anonymous = Self { console, authorization: String::new() };
+        let session = anonymous.call_ok("POST", "/session", login).await;
+        Self { authorization: format!("Bearer {}", session["token"].as_str().unwrap()), ..anonymous }
     }
 
-    /// A call of the API: the status and the JSON of the answer.
+    /// Calls the API and returns the status and JSON body.
     pub async fn call(&self, method: &str, path: &str, body: Value) -> (u16, Value) {
-        let (status, _, json) = self.tagged(method, path, None, body).await;
+        let (status, _, json) = self.call_with_etag(method, path, None, body).await;
         (status, json)
     }
 
-    /// The same for one version; the answer's version with it.
-    pub async fn tagged(
+    /// Like `call`, but sends `version` as `If-Match` and also returns the response's ETag.
+    pub async fn call_with_etag(
         &self,
         method: &str,
         path: &str,
@@ -46,37 +45,42 @@ impl Operator {
             headers.push(("content-type", "application/json"));
         }
         let mut connection = Connection::to(self.console).await;
-        let answer = connection.request(&format!("{method} /api/v1{path}"), &headers, &body).await;
-        let tag = answer.headers.get("etag").cloned().unwrap_or_default();
-        (answer.status, tag, serde_json::from_slice(&answer.body).unwrap_or(Value::Null))
+        let response = connection.request(&format!("{method} /api/v1{path}"), &headers, &body).await;
+        let tag = response.headers.get("etag").cloned().unwrap_or_default();
+        (response.status, tag, serde_json::from_slice(&response.body).unwrap_or(Value::Null))
     }
 
-    /// A call that must succeed.
+    /// Calls the API and returns the JSON body.
     ///
     /// # Panics
-    /// When it does not.
-    pub async fn done(&self, method: &str, path: &str, body: Value) -> Value {
+    /// If the status is not 2xx.
+    pub async fn call_ok(&self, method: &str, path: &str, body: Value) -> Value {
         let (status, json) = self.call(method, path, body).await;
         assert!((200..300).contains(&status), "{method} {path}: {status} {json}");
         json
     }
 
-    /// Reads until it is as it must be.
-    pub async fn when(&self, what: &str, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    /// Polls `path` until `predicate` holds, and returns the body.
+    pub async fn poll_until(
+        &self,
+        description: &str,
+        path: &str,
+        predicate: impl Fn(&Value) -> bool,
+    ) -> Value {
         let (mut last, started) = (Value::Null, tokio::time::Instant::now());
-        let holds = async {
+        let poll = async {
             loop {
                 let (status, json) = self.call("GET", path, Value::Null).await;
-                if status == 200 && holds(&json) {
+                if status == 200 && predicate(&json) {
                     return json;
                 }
                 last = json;
                 crate::deadline::pause(started).await;
             }
         };
-        match tokio::time::timeout(DEADLINE, holds).await {
+        match tokio::time::timeout(DEADLINE, poll).await {
             Ok(json) => json,
-            Err(_) => panic!("waited {DEADLINE:?} for {what}; {path} is {last}"),
+            Err(_) => panic!("waited {DEADLINE:?} for {description}; {path} is {last}"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One connection of a fake server: raw bytes, and HTTP/1.1 read and written by hand.
+//! A fake server's connection: raw bytes and a minimal HTTP/1.1 implementation.
 
 use std::io;
 use std::time::Duration;
@@ -7,37 +7,36 @@ use flate2::read::GzDecoder;
 use opamp_proto::wire::{AgentToServer, Message, ServerToAgent};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::{DEADLINE, soon};
+use crate::{DEADLINE, with_deadline};
 
 /// Any byte stream.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// The other end of a client's connection.
+/// The server end of a client's connection.
 pub struct Peer {
     io: Box<dyn Io>,
     pub(crate) buffer: Vec<u8>,
 }
 
-/// An HTTP request as it came.
+/// An HTTP request as received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     /// The request line.
     pub line: String,
-    /// Names in lower case, in the order in which they came.
+    /// Lower-case names, in the order received.
     pub headers: Vec<(String, String)>,
-    /// As it travelled, compressed or not.
+    /// The raw body, possibly compressed.
     pub body: Vec<u8>,
 }
 
 impl Request {
-    /// A header's value.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(header, _)| header == name).map(|(_, value)| value.as_str())
     }
 
-    /// The message in the body, inflated if it has to be.
+    /// Decodes the body, decompressing it if necessary.
     pub fn message(&self) -> AgentToServer {
         let mut inflated = Vec::new();
         let body = match self.header("content-encoding") {
@@ -52,24 +51,23 @@ impl Request {
 }
 
 impl Peer {
-    /// Takes over a stream.
     pub fn new(io: Box<dyn Io>) -> Self {
         Self { io, buffer: Vec::new() }
     }
 
-    /// Writes bytes as they are. That the client is gone is no error here: the script goes on.
+    /// Writes raw bytes. Ignores a disconnected client, so that the test script continues.
     pub async fn write(&mut self, bytes: &[u8]) {
-        let _ = soon("the client reads", self.io.write_all(bytes)).await;
+        let _ = with_deadline("the client reads", self.io.write_all(bytes)).await;
         let _ = self.io.flush().await;
     }
 
-    /// Writes bytes and says whether the client was still there.
+    /// Writes bytes and returns whether the client was still connected.
     pub async fn try_write(&mut self, bytes: &[u8]) -> bool {
-        let written = soon("the client reads", self.io.write_all(bytes)).await;
+        let written = with_deadline("the client reads", self.io.write_all(bytes)).await;
         written.is_ok() && self.io.flush().await.is_ok()
     }
 
-    /// At least `count` bytes, unless the client is gone before.
+    /// Buffers at least `count` bytes. Fails if the client disconnects first.
     pub(crate) async fn fill(&mut self, count: usize) -> io::Result<()> {
         while self.buffer.len() < count {
             let mut chunk = [0u8; 16 * 1024];
@@ -86,12 +84,14 @@ impl Peer {
         std::mem::replace(&mut self.buffer, rest)
     }
 
-    /// The next request.
+    /// Reads the next request.
     pub async fn request(&mut self) -> Request {
-        soon("a request", self.try_request()).await.expect("a request before the end of the connection")
+        with_deadline("a request", self.try_request())
+            .await
+            .expect("a request before the end of the connection")
     }
 
-    /// The next request, or why there is none.
+    /// Like `request`, but returns I/O errors and has no deadline.
     pub async fn try_request(&mut self) -> io::Result<Request> {
         let end = loop {
             if let Some(at) = self.buffer.windows(4).position(|window| window == b"\r\n\r\n") {
@@ -113,7 +113,7 @@ impl Peer {
         Ok(request)
     }
 
-    /// An HTTP response with a Content-Length.
+    /// Sends an HTTP response with a Content-Length.
     pub async fn respond(&mut self, status: u16, headers: &[(&str, &str)], body: &[u8]) {
         let mut head = format!("HTTP/1.1 {status} Whatever\r\ncontent-length: {}\r\n", body.len());
         for (name, value) in headers {
@@ -124,17 +124,17 @@ impl Peer {
         self.write(&bytes).await;
     }
 
-    /// A message as the answer to an HTTP request.
-    pub async fn answer(&mut self, message: &ServerToAgent) {
+    /// Sends an OpAMP message as the HTTP response.
+    pub async fn respond_with_message(&mut self, message: &ServerToAgent) {
         self.respond(200, &[("content-type", "application/x-protobuf")], &message.encode_to_vec()).await;
     }
 
-    /// Waits until the client has closed; `false` when it sends something first.
-    pub async fn ends(&mut self) -> bool {
-        soon("the end of the connection", self.fill(self.buffer.len() + 1)).await.is_err()
+    /// Waits for the client to close. Returns `false` if it sends something first.
+    pub async fn wait_for_close(&mut self) -> bool {
+        with_deadline("the end of the connection", self.fill(self.buffer.len() + 1)).await.is_err()
     }
 
-    /// Whether nothing at all comes for a time.
+    /// Whether the client sends nothing for `time`.
     pub async fn is_quiet(&mut self, time: Duration) -> bool {
         debug_assert!(time < DEADLINE);
         tokio::time::timeout(time, self.fill(self.buffer.len() + 1)).await.is_err()

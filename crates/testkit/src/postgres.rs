@@ -1,4 +1,4 @@
-//! A PostgreSQL server of the test's own, from Debian's packages, on a loopback address that no other process uses.
+//! A per-test PostgreSQL server from Debian's packages, on a loopback address that no other process uses.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::Write;
@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Names a server on which tests that would use SQLite use PostgreSQL instead; see [`requested_url`].
-pub const SWITCH: &str = "MUSTER_TEST_POSTGRES";
+/// Environment variable with a PostgreSQL URL that tests use instead of SQLite; see `requested_url`.
+pub const POSTGRES_URL_ENV: &str = "MUSTER_TEST_POSTGRES";
 
 /// PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65534;
@@ -62,22 +62,22 @@ impl Postgres {
         server
     }
 
-    /// The URL of its database, over TCP.
+    /// Database URL over TCP.
     pub fn url(&self) -> String {
         format!("postgres://muster@{}:{}/postgres", self.host, self.port)
     }
 
-    /// The same over its Unix socket.
+    /// Database URL over the Unix socket.
     pub fn socket_url(&self) -> String {
         format!("postgres://muster@/postgres?host={}&port={}", self.directory.display(), self.port)
     }
 
-    /// The address that it listens on.
+    /// The listen address.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// Stops it as a crash would.
+    /// Stops the server abruptly, like a crash.
     pub fn stop(&self) {
         self.run("pg_ctl", &["stop", "--mode=immediate"]);
     }
@@ -87,7 +87,6 @@ impl Postgres {
         self.run("pg_ctl", &["start", "--log=log"]);
     }
 
-    /// Stops and starts it.
     pub fn restart(&self) {
         self.stop();
         self.resume();
@@ -103,14 +102,14 @@ impl Postgres {
 
     /// Starts PgBouncer in front of it, with a database named after each pool mode. Returns the URL without a database.
     pub fn pgbouncer(&mut self) -> String {
-        let (host, port, own) = (&self.host, self.port, self.port + 1000);
+        let (host, port, pooler_port) = (&self.host, self.port, self.port + 1000);
         let database = |mode| format!("{mode} = host={host} port={port} dbname=postgres pool_mode={mode}\n");
         let databases = ["session", "transaction", "statement"].map(database).concat();
         self.write("users", "\"muster\" \"\"\n");
         self.write(
             "pgbouncer.ini",
             &format!(
-                "[databases]\n{databases}[pgbouncer]\nlisten_addr = {host}\nlisten_port = {own}\n\
+                "[databases]\n{databases}[pgbouncer]\nlisten_addr = {host}\nlisten_port = {pooler_port}\n\
                  unix_socket_dir =\nauth_type = trust\nauth_file = data/users\n"
             ),
         );
@@ -122,10 +121,10 @@ impl Postgres {
         self.pooler = Some(pooler.unwrap());
         let listens = |_| {
             std::thread::sleep(std::time::Duration::from_millis(20));
-            std::net::TcpStream::connect((host.as_str(), own)).is_ok()
+            std::net::TcpStream::connect((host.as_str(), pooler_port)).is_ok()
         };
         assert!((0..1500).any(listens), "PgBouncer did not start; run `tools/bootstrap test`");
-        format!("postgres://muster@{host}:{own}")
+        format!("postgres://muster@{host}:{pooler_port}")
     }
 
     /// Runs SQL and returns its rows, with `|` between columns.
@@ -158,7 +157,7 @@ impl Drop for Postgres {
 }
 
 trait AsOwner {
-    /// Runs in the directory. Root first gives it to `nobody`, and runs as that user.
+    /// Runs the command in `directory`. As root, first changes its owner to `nobody` and runs as that user.
     fn as_owner_of(&mut self, directory: &Path) -> &mut Self;
 }
 
@@ -172,7 +171,7 @@ impl AsOwner for Command {
     }
 }
 
-/// From the newest installed version.
+/// Path of a binary from the newest installed PostgreSQL version.
 fn program(name: &str) -> PathBuf {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let found =
@@ -189,7 +188,7 @@ pub fn psql(url: &str, sql: &str) -> String {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // If psql has failed already, its own message says more.
+    // If psql has already failed, its own error is more informative.
     let _ = child.stdin.take().unwrap().write_all(sql.as_bytes());
     let Output { status, stdout, stderr } = child.wait_with_output().unwrap();
     assert!(status.success(), "psql failed: {}", String::from_utf8_lossy(&stderr));
@@ -202,9 +201,9 @@ pub fn schema_url(url: &str, schema: &str) -> String {
     format!("{url}{}options=-csearch_path%3D{schema}", if url.contains('?') { '&' } else { '?' })
 }
 
-/// If [`SWITCH`] holds a URL, a schema there that stands for this data directory.
+/// If `MUSTER_TEST_POSTGRES` is set, returns the URL of a schema there that is specific to this data directory.
 pub fn requested_url(directory: &Path) -> Option<String> {
-    let url = std::env::var(SWITCH).ok()?;
+    let url = std::env::var(POSTGRES_URL_ENV).ok()?;
     let mut hasher = DefaultHasher::new();
     directory.hash(&mut hasher);
     Some(schema_url(&url, &format!("test_{:x}", hasher.finish())))

@@ -1,5 +1,5 @@
-//! A client on a bare socket: HTTP requests and WebSocket frames written byte by byte. It answers nothing by
-//! itself, checks nothing, and waits at most [`DEADLINE`](crate::DEADLINE).
+//! A raw-socket client that writes HTTP requests and WebSocket frames byte by byte. It sends no automatic replies,
+//! validates nothing, and waits at most `DEADLINE`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,12 +9,11 @@ use opamp_proto::wire::{AgentToServer, Message, ServerToAgent};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::soon;
+use crate::with_deadline;
 
-/// An HTTP response as it came.
+/// An HTTP response as received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Response {
-    /// The status code.
     pub status: u16,
     /// Header values by lower-case name.
     pub headers: BTreeMap<String, String>,
@@ -28,15 +27,14 @@ impl Response {
         self.headers.get(name).map_or("", String::as_str)
     }
 
-    /// The body as a message.
+    /// Decodes the body as an OpAMP message.
     ///
     /// # Panics
-    /// When it is none.
+    /// If it is not one.
     pub fn message(&self) -> ServerToAgent {
         ServerToAgent::decode(&self.body[..]).expect("a ServerToAgent")
     }
 
-    /// The body as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -44,17 +42,15 @@ impl Response {
 
 /// A connection that speaks HTTP, or WebSocket after [`Connection::upgrade`].
 pub struct Connection<S = TcpStream> {
-    /// The bare stream.
     pub stream: S,
-    ahead: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
-/// A WebSocket frame as it came.
+/// A WebSocket frame as received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
     /// 1 text, 2 binary, 8 close, 9 ping, 10 pong.
     pub opcode: u8,
-    /// The payload.
     pub payload: Vec<u8>,
 }
 
@@ -65,10 +61,10 @@ impl Frame {
             .then(|| u16::from_be_bytes([self.payload[0], self.payload[1]]))
     }
 
-    /// The message in a binary frame.
+    /// Decodes the OpAMP message in a binary frame.
     ///
     /// # Panics
-    /// When there is none.
+    /// If the frame does not contain one.
     pub fn message(&self) -> ServerToAgent {
         assert_eq!(self.opcode, 2, "a binary frame: {self:?}");
         ServerToAgent::decode(opamp_proto::frame::data(&self.payload).expect("a header")).expect("a message")
@@ -76,18 +72,18 @@ impl Frame {
 }
 
 impl Connection {
-    /// Connects.
+    /// Opens a TCP connection.
     ///
     /// # Panics
-    /// When that fails.
+    /// If connecting fails.
     pub async fn to(address: SocketAddr) -> Self {
         Self::over(TcpStream::connect(address).await.expect("connect"))
     }
 
-    /// Connects and upgrades at the default path, with headers of the test's own.
+    /// Connects and upgrades at the default path, with additional headers.
     ///
     /// # Panics
-    /// When the server does not upgrade.
+    /// If the server does not upgrade.
     pub async fn websocket(address: SocketAddr, headers: &[(&str, &str)]) -> Self {
         let mut connection = Self::to(address).await;
         let response = connection.upgrade("/v1/opamp", headers).await;
@@ -97,20 +93,19 @@ impl Connection {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Takes a stream that is connected.
     pub const fn over(stream: S) -> Self {
-        Self { stream, ahead: Vec::new() }
+        Self { stream, buffer: Vec::new() }
     }
 
-    /// Writes bytes as they are.
+    /// Writes raw bytes.
     ///
     /// # Panics
-    /// When the peer is gone.
+    /// If the peer has disconnected.
     pub async fn write(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).await.expect("write");
     }
 
-    /// One request and its response, on a connection that stays open.
+    /// Sends a request and reads its response. The connection stays open.
     pub async fn request(&mut self, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
         let mut head = format!("{line} HTTP/1.1\r\nhost: test\r\n");
         for (name, value) in headers {
@@ -123,18 +118,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.response().await
     }
 
-    /// A plain request at the default path, with headers beside the Content-Type.
+    /// POSTs to the default path, with `headers` in addition to Content-Type.
     pub async fn post(&mut self, headers: &[(&str, &str)], body: &[u8]) -> Response {
         let all = [&[("content-type", "application/x-protobuf")], headers].concat();
         self.request("POST /v1/opamp", &all, body).await
     }
 
-    /// A message over plain HTTP.
+    /// Sends an OpAMP message over plain HTTP.
     pub async fn exchange(&mut self, headers: &[(&str, &str)], message: &AgentToServer) -> Response {
         self.post(headers, &message.encode_to_vec()).await
     }
 
-    /// Asks for a WebSocket.
+    /// Requests a WebSocket upgrade.
     pub async fn upgrade(&mut self, path: &str, headers: &[(&str, &str)]) -> Response {
         let all = [
             &[
@@ -152,15 +147,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Reads a response.
     ///
     /// # Panics
-    /// When the peer closes first or speaks no HTTP.
+    /// If the peer closes first or the response is not HTTP.
     pub async fn response(&mut self) -> Response {
         let end = loop {
-            if let Some(end) = self.ahead.windows(4).position(|four| four == b"\r\n\r\n") {
+            if let Some(end) = self.buffer.windows(4).position(|four| four == b"\r\n\r\n") {
                 break end + 4;
             }
-            assert!(self.more().await, "the connection ended before a response: {:?}", self.ahead);
+            assert!(self.read_more().await, "the connection ended before a response: {:?}", self.buffer);
         };
-        let head: Vec<u8> = self.ahead.drain(..end).collect();
+        let head: Vec<u8> = self.buffer.drain(..end).collect();
         let head = String::from_utf8(head).expect("a head of text");
         let mut lines = head.trim_end().split("\r\n");
         let status = lines.next().and_then(|line| line.split(' ').nth(1)).and_then(|code| code.parse().ok());
@@ -169,21 +164,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
             .collect();
         let length = headers.get("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
-        while self.ahead.len() < length {
-            assert!(self.more().await, "the connection ended within a body");
+        while self.buffer.len() < length {
+            assert!(self.read_more().await, "the connection ended within a body");
         }
-        Response { status: status.expect("a status"), headers, body: self.ahead.drain(..length).collect() }
+        Response { status: status.expect("a status"), headers, body: self.buffer.drain(..length).collect() }
     }
 
-    /// Reads some more bytes; false at the end of the stream.
-    async fn more(&mut self) -> bool {
+    /// Reads more bytes into the buffer. Returns `false` at the end of the stream.
+    async fn read_more(&mut self) -> bool {
         let mut chunk = [0; 16 * 1024];
-        let read = soon("bytes from the server", self.stream.read(&mut chunk)).await.unwrap_or(0);
-        self.ahead.extend_from_slice(&chunk[..read]);
+        let read = with_deadline("bytes from the server", self.stream.read(&mut chunk)).await.unwrap_or(0);
+        self.buffer.extend_from_slice(&chunk[..read]);
         read > 0
     }
 
-    /// Writes a masked frame that is the whole message.
+    /// Writes a masked, unfragmented frame.
     pub async fn send(&mut self, opcode: u8, payload: &[u8]) {
         self.write(&frame(0x80 | opcode, payload)).await;
     }
@@ -193,8 +188,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.send(2, &opamp_proto::frame::encode(message)).await;
     }
 
-    /// Writes a message and reads the answer.
-    pub async fn ask(&mut self, message: &AgentToServer) -> ServerToAgent {
+    /// Sends a message and reads the reply.
+    pub async fn round_trip(&mut self, message: &AgentToServer) -> ServerToAgent {
         self.send_message(message).await;
         self.next().await.expect("an answer").message()
     }
@@ -202,37 +197,37 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// The next frame; `None` when the connection is closed or reset.
     pub async fn next(&mut self) -> Option<Frame> {
         loop {
-            if let Some((frame, length)) = parse(&self.ahead) {
-                self.ahead.drain(..length);
+            if let Some((frame, length)) = parse(&self.buffer) {
+                self.buffer.drain(..length);
                 return Some(frame);
             }
-            if !self.more().await {
+            if !self.read_more().await {
                 return None;
             }
         }
     }
 
-    /// The next frame, however long it takes; `None` when the connection is closed or reset.
+    /// Like `next`, but without a deadline.
     pub async fn wait(&mut self) -> Option<Frame> {
         loop {
-            if let Some((frame, length)) = parse(&self.ahead) {
-                self.ahead.drain(..length);
+            if let Some((frame, length)) = parse(&self.buffer) {
+                self.buffer.drain(..length);
                 return Some(frame);
             }
             let mut chunk = [0; 16 * 1024];
             match self.stream.read(&mut chunk).await {
                 Ok(0) | Err(_) => return None,
-                Ok(read) => self.ahead.extend_from_slice(&chunk[..read]),
+                Ok(read) => self.buffer.extend_from_slice(&chunk[..read]),
             }
         }
     }
 
-    /// Writes a masked frame; whether the peer takes it.
+    /// Writes a masked frame and returns whether the write succeeded.
     pub async fn try_send(&mut self, opcode: u8, payload: &[u8]) -> bool {
         self.stream.write_all(&frame(0x80 | opcode, payload)).await.is_ok()
     }
 
-    /// Asks for a WebSocket; whether there is one.
+    /// Requests a WebSocket upgrade and returns whether it succeeded.
     pub async fn try_upgrade(&mut self, path: &str, headers: &[(&str, &str)]) -> bool {
         let mut head = format!(
             "GET {path} HTTP/1.1\r\nhost: test\r\nconnection: Upgrade\r\nupgrade: websocket\r\n\
@@ -245,21 +240,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return false;
         }
         loop {
-            if let Some(end) = self.ahead.windows(4).position(|four| four == b"\r\n\r\n") {
-                let head: Vec<u8> = self.ahead.drain(..end + 4).collect();
+            if let Some(end) = self.buffer.windows(4).position(|four| four == b"\r\n\r\n") {
+                let head: Vec<u8> = self.buffer.drain(..end + 4).collect();
                 return head.starts_with(b"HTTP/1.1 101");
             }
             let mut chunk = [0; 4096];
             match self.stream.read(&mut chunk).await {
                 Ok(0) | Err(_) => return false,
-                Ok(read) => self.ahead.extend_from_slice(&chunk[..read]),
+                Ok(read) => self.buffer.extend_from_slice(&chunk[..read]),
             }
         }
     }
 
     /// Whether the peer sends nothing within a time. For tests that prove that nothing is sent.
     pub async fn is_quiet_for(&mut self, time: Duration) -> bool {
-        if !self.ahead.is_empty() {
+        if !self.buffer.is_empty() {
             return false;
         }
         let mut byte = [0];

@@ -1,4 +1,4 @@
-//! WebSocket by hand, on the server's side: the handshake's answer and single frames, right or wrong.
+//! Minimal server-side WebSocket: the handshake response and individual frames, valid or not.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -6,32 +6,25 @@ use opamp_proto::frame;
 use opamp_proto::wire::{AgentToServer, Message, ServerToAgent};
 use sha1::{Digest, Sha1};
 
-use crate::{Peer, Request, soon};
+use crate::{Peer, Request, with_deadline};
 
-/// The numbers of the kinds of frames (RFC 6455, section 5.2).
+/// Frame opcodes (RFC 6455, section 5.2).
 pub mod opcode {
-    /// A continuation.
     pub const CONTINUATION: u8 = 0;
-    /// Text.
     pub const TEXT: u8 = 1;
-    /// Binary.
     pub const BINARY: u8 = 2;
-    /// Close.
     pub const CLOSE: u8 = 8;
-    /// Ping.
     pub const PING: u8 = 9;
-    /// Pong.
     pub const PONG: u8 = 10;
 }
 
 /// A frame from the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// Its kind.
     pub opcode: u8,
-    /// Whether it is the last of its message.
+    /// The FIN bit: whether this is the last frame of its message.
     pub last: bool,
-    /// Whether it was masked, as every frame of a client has to be.
+    /// Whether the frame was masked, as all client frames must be.
     pub masked: bool,
     /// The unmasked payload.
     pub payload: Vec<u8>,
@@ -46,7 +39,7 @@ impl Frame {
 }
 
 impl Peer {
-    /// Reads a WebSocket handshake and agrees to it.
+    /// Reads a WebSocket handshake and accepts it.
     pub async fn upgrade(&mut self) -> Request {
         let request = self.request().await;
         let key = request.header("sec-websocket-key").expect("a WebSocket handshake");
@@ -61,10 +54,10 @@ impl Peer {
 
     /// The next frame.
     pub async fn frame(&mut self) -> Frame {
-        soon("a frame", self.try_frame()).await.expect("a frame before the end of the connection")
+        with_deadline("a frame", self.try_frame()).await.expect("a frame before the end of the connection")
     }
 
-    /// The next frame, or why there is none.
+    /// Like `frame`, but returns I/O errors and has no deadline.
     pub async fn try_frame(&mut self) -> std::io::Result<Frame> {
         self.fill(2).await?;
         let head = self.take(2);
@@ -112,7 +105,7 @@ impl Peer {
         self.send_frame(opcode::BINARY, &frame::encode(message)).await;
     }
 
-    /// Sends one frame that is a whole message.
+    /// Sends an unfragmented frame.
     pub async fn send_frame(&mut self, opcode: u8, payload: &[u8]) {
         self.write(&frame_bytes(opcode, payload)).await;
     }
@@ -125,7 +118,7 @@ impl Peer {
     }
 }
 
-/// An unmasked frame that is a whole message.
+/// Encodes an unmasked, unfragmented frame.
 pub fn frame_bytes(opcode: u8, payload: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0x80 | opcode];
     match payload.len() {

@@ -1,10 +1,10 @@
-//! How long files and functions are. A limit is a reason to look, so it has a list of exceptions, each with its reason.
+//! Length limits for files and functions. Exceptions are listed with a reason.
 
 use super::finding::Finding;
 use super::tree::{Kind, SourceFile, Tree};
 
-const MAX_FILE: usize = 800;
-const MAX_FUNCTION: usize = 80;
+const MAX_FILE_LINES: usize = 800;
+const MAX_FUNCTION_LINES: usize = 80;
 
 /// Files that may be longer, and why.
 const LONG_FILES: &[(&str, &str)] = &[];
@@ -12,82 +12,83 @@ const LONG_FILES: &[(&str, &str)] = &[];
 /// Functions that may be longer, as `path::name`, and why.
 const LONG_FUNCTIONS: &[(&str, &str)] = &[];
 
-/// One file or function.
+/// The length of one file or function.
 #[derive(Debug, Clone)]
-struct Piece {
+struct Measurement {
     path: String,
     line: usize,
     name: Option<String>,
     length: usize,
 }
 
-/// What was measured.
+/// Lengths of all files and functions.
 #[derive(Debug, Default)]
-pub(crate) struct Budgets {
-    files: Vec<Piece>,
-    functions: Vec<Piece>,
+pub(crate) struct Sizes {
+    files: Vec<Measurement>,
+    functions: Vec<Measurement>,
 }
 
-/// Measures source files, and functions of Rust.
-pub(crate) fn measure(tree: &Tree) -> Budgets {
-    let mut budgets = Budgets::default();
+/// Measures source files and Rust functions.
+pub(crate) fn measure(tree: &Tree) -> Sizes {
+    let mut sizes = Sizes::default();
     for file in tree.sources() {
         let length = file.text.lines().count();
-        budgets.files.push(Piece { path: file.path.clone(), line: 1, name: None, length });
+        sizes.files.push(Measurement { path: file.path.clone(), line: 1, name: None, length });
         if file.kind == Kind::Rust {
-            budgets.functions.extend(functions(file));
+            sizes.functions.extend(functions(file));
         }
     }
-    budgets.files.sort_by_key(|piece| piece.length);
-    budgets.functions.sort_by_key(|piece| piece.length);
-    budgets
+    sizes.files.sort_by_key(|item| item.length);
+    sizes.functions.sort_by_key(|item| item.length);
+    sizes
 }
 
-impl Budgets {
-    /// What is over the limits without a reason, and reasons for what is not.
+impl Sizes {
+    /// Reports files and functions that exceed a limit and are not listed as exceptions.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
-        for file in self.files.iter().filter(|file| file.length > MAX_FILE) {
+        for file in self.files.iter().filter(|file| file.length > MAX_FILE_LINES) {
             if !LONG_FILES.iter().any(|(path, _)| *path == file.path) {
-                let what = format!("the file has {} lines, the limit is {MAX_FILE}", file.length);
-                findings.push(Finding::new(&file.path, 1, what, "split it by the nouns it owns"));
+                let message = format!("the file has {} lines, the limit is {MAX_FILE_LINES}", file.length);
+                findings.push(Finding::new(&file.path, 1, message, "split it by the nouns it owns"));
             }
         }
-        for function in self.functions.iter().filter(|function| function.length > MAX_FUNCTION) {
+        for function in self.functions.iter().filter(|function| function.length > MAX_FUNCTION_LINES) {
             let name = function.name.as_deref().unwrap_or_default();
             let full = format!("{}::{name}", function.path);
             if !LONG_FUNCTIONS.iter().any(|(known, _)| *known == full) {
-                let what = format!("`{name}` has {} lines, the limit is {MAX_FUNCTION}", function.length);
-                findings.push(Finding::new(&function.path, function.line, what, "give its parts names"));
+                let message =
+                    format!("`{name}` has {} lines, the limit is {MAX_FUNCTION_LINES}", function.length);
+                findings.push(Finding::new(&function.path, function.line, message, "give its parts names"));
             }
         }
         findings
     }
 
-    /// A line for people.
+    /// A one-line summary of the size distribution.
     pub(crate) fn summary(&self) -> String {
-        format!("files: {}; Rust functions: {}", spread(&self.files), spread(&self.functions))
+        format!("files: {}; Rust functions: {}", distribution(&self.files), distribution(&self.functions))
     }
 }
 
-/// Expects the pieces sorted by length.
-fn spread(pieces: &[Piece]) -> String {
-    let Some(longest) = pieces.last() else { return "none".to_owned() };
-    let at = |percent: usize| pieces[(pieces.len() - 1) * percent / 100].length;
+/// Formats the count, median, p90 and maximum. `items` must be sorted by length.
+fn distribution(items: &[Measurement]) -> String {
+    let Some(longest) = items.last() else { return "none".to_owned() };
+    let at = |percent: usize| items[(items.len() - 1) * percent / 100].length;
     let name = longest.name.as_ref().map(|name| format!("::{name}")).unwrap_or_default();
     let longest = format!("{} ({}{name})", longest.length, longest.path);
-    format!("{}, median {} lines, 90 % up to {}, longest {longest}", pieces.len(), at(50), at(90))
+    format!("{}, median {} lines, 90 % up to {}, longest {longest}", items.len(), at(50), at(90))
 }
 
-/// Functions with their lengths. Leans on rustfmt: a body ends with a brace at the depth of its `fn`.
-fn functions(file: &SourceFile) -> Vec<Piece> {
+/// Finds functions and their lengths. Relies on rustfmt: a body ends with a brace at the indentation of its `fn`.
+fn functions(file: &SourceFile) -> Vec<Measurement> {
     let lines: Vec<&str> = file.text.lines().collect();
     let mut found = Vec::new();
     for (index, line) in lines.iter().enumerate() {
         let Some(name) = function_name(line) else { continue };
         let indent = &line[..line.len() - line.trim_start().len()];
         if let Some(length) = body_length(&lines[index..], indent) {
-            found.push(Piece {
+            found.push(Measurement {
                 path: file.path.clone(),
                 line: index + 1,
                 name: Some(name.to_owned()),
@@ -98,7 +99,7 @@ fn functions(file: &SourceFile) -> Vec<Piece> {
     found
 }
 
-/// The name of the function that this line begins to define.
+/// The name of the function whose definition starts on this line.
 pub(crate) fn function_name(line: &str) -> Option<&str> {
     let mut rest = line.trim_start();
     loop {
@@ -142,8 +143,8 @@ mod tests {
     use super::*;
 
     fn lengths(text: &str) -> Vec<(String, usize)> {
-        let pieces = functions(&SourceFile::new("a.rs", text));
-        pieces.into_iter().map(|piece| (piece.name.unwrap(), piece.length)).collect()
+        let items = functions(&SourceFile::new("a.rs", text));
+        items.into_iter().map(|item| (item.name.unwrap(), item.length)).collect()
     }
 
     #[test]
@@ -156,9 +157,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_a_limit_is_found() {
+    fn oversized_files_and_functions_are_reported() {
         let long = format!("//! A.\nfn long() {{\n{}}}\n", "    a();\n".repeat(79));
-        let tree = Tree::of(&[("a.rs", &long), ("b.sql", &"-- x\n".repeat(801))]);
+        let tree = Tree::from_files(&[("a.rs", &long), ("b.sql", &"-- x\n".repeat(801))]);
         let findings: Vec<String> = measure(&tree).findings().iter().map(ToString::to_string).collect();
         assert_eq!(
             findings,
@@ -171,8 +172,11 @@ mod tests {
 
     #[test]
     fn the_summary_names_median_and_longest() {
-        let tree =
-            Tree::of(&[("a.rs", "//! A.\nfn a() {}\n"), ("b.rs", "//! B.\n"), ("c.rs", "//! C.\n\n\n")]);
+        let tree = Tree::from_files(&[
+            ("a.rs", "//! A.\nfn a() {}\n"),
+            ("b.rs", "//! B.\n"),
+            ("c.rs", "//! C.\n\n\n"),
+        ]);
         assert_eq!(
             measure(&tree).summary(),
             "files: 3, median 2 lines, 90 % up to 2, longest 3 (c.rs); \

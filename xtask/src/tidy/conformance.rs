@@ -1,5 +1,6 @@
-//! docs/CONFORMANCE.md is in step: every id has exactly one row, every row a known state and what that state needs,
-//! every named test exists, and every test that carries an id is named by the row of that id.
+//! Checks that docs/CONFORMANCE.md is consistent: every ID has exactly one row, every row has a valid state with the
+//! test or reason that it requires, every cited test exists, and every test whose name has an ID is cited in that ID's
+//! row.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,7 @@ pub(crate) fn check(tree: &Tree, tests: &TestIndex) -> (Table, Vec<Finding>) {
     };
     let ids = Ids::parse(&list.text);
     let (table, mut findings) = Table::parse(PAGE, &page.text, &ids);
-    findings.extend(ids.repeated().map(|(line, id)| {
+    findings.extend(ids.duplicates().map(|(line, id)| {
         Finding::new(LIST, line, format!("`{id}` is listed twice"), "keep one: an id is never used again")
     }));
     findings.extend(rows_per_id(&table, &ids));
@@ -50,15 +51,15 @@ fn rows_per_id(table: &Table, ids: &Ids) -> Vec<Finding> {
         if lines.is_empty() {
             findings.push(Finding::new(PAGE, 1, format!("`{id}` has no row"), "add its row"));
         }
-        let again =
+        let duplicate =
             |line: &usize| Finding::new(PAGE, *line, format!("`{id}` has a second row"), "merge the rows");
-        findings.extend(lines.iter().skip(1).map(again));
+        findings.extend(lines.iter().skip(1).map(duplicate));
     }
     findings
 }
 
 fn check_row(row: &Row, tests: &TestIndex) -> Option<Finding> {
-    let finding = |what: String, remedy: &str| Some(Finding::new(PAGE, row.line, what, remedy));
+    let finding = |message: String, remedy: &str| Some(Finding::new(PAGE, row.line, message, remedy));
     if row.state == State::Tested && row.references.is_empty() {
         return finding(format!("`{}` is tested, but by no test", row.id), "name the test in backticks");
     }
@@ -86,13 +87,13 @@ fn tests_with_ids(table: &Table, ids: &Ids, tests: &TestIndex) -> Vec<Finding> {
         .collect();
     let mut findings = Vec::new();
     for test in &tests.tests {
-        for id in ids.carried_by(&test.name) {
+        for id in ids.in_test_name(&test.name) {
             if !ids.contains(&id) {
-                let what = format!("`{}` carries the id {id}, which does not exist", test.name);
+                let message = format!("`{}` carries the id {id}, which does not exist", test.name);
                 findings.push(Finding::new(
                     &test.path,
                     test.line,
-                    what,
+                    message,
                     "use an id of docs/conformance/ids.txt",
                 ));
                 continue;
@@ -102,8 +103,13 @@ fn tests_with_ids(table: &Table, ids: &Ids, tests: &TestIndex) -> Vec<Finding> {
                 None => format!("{}: {}", test.path, test.name),
             };
             if !named.contains(&(id.as_str(), reference.as_str())) {
-                let what = format!("the row of {id} in {PAGE} does not name this test");
-                findings.push(Finding::new(&test.path, test.line, what, format!("add `{reference}` to it")));
+                let message = format!("the row of {id} in {PAGE} does not name this test");
+                findings.push(Finding::new(
+                    &test.path,
+                    test.line,
+                    message,
+                    format!("add `{reference}` to it"),
+                ));
             }
         }
     }
@@ -118,7 +124,8 @@ mod tests {
 
     fn run(rows: &str, code: &str) -> Vec<String> {
         let page = format!("{HEAD}{rows}");
-        let tree = Tree::of(&[(PAGE, &page), (LIST, "SEQ-4\nS34\n"), ("crates/model/src/a.rs", code)]);
+        let tree =
+            Tree::from_files(&[(PAGE, &page), (LIST, "SEQ-4\nS34\n"), ("crates/model/src/a.rs", code)]);
         let (_, findings) = check(&tree, &TestIndex::build(&tree));
         findings.iter().map(ToString::to_string).collect()
     }
@@ -127,12 +134,12 @@ mod tests {
     const TEST: &str = "//! A.\n#[test]\nfn seq_4_it_asks() {}\n";
 
     #[test]
-    fn a_page_in_step_is_fine() {
+    fn consistent_page_has_no_findings() {
         assert_eq!(run(GOOD, TEST), Vec::<String>::new());
     }
 
     #[test]
-    fn a_missing_and_a_double_row_are_found() {
+    fn missing_and_duplicate_rows_are_reported() {
         let found = run("| SEQ-4 | x | not yet | y |\n| SEQ-4 | x | not yet | y |\n", "");
         assert_eq!(
             found,
@@ -169,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_with_an_id_is_named_by_its_row() {
+    fn test_with_an_id_must_be_cited_in_its_row() {
         let code = format!("{TEST}#[test]\nfn s34_a_bomb() {{}}\n#[test]\nfn seq_99_x() {{}}\n");
         let found = run(GOOD, &code);
         assert_eq!(found.len(), 2, "{found:?}");

@@ -1,26 +1,31 @@
-//! What a check has to say: where, what, and what to do.
+//! A lint finding: location, message and suggested fix.
 
 use std::fmt;
 
-/// One broken rule at one place. Sorts by place.
+/// One rule violation. Sorts by location.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Finding {
     file: String,
     line: usize,
-    what: String,
+    message: String,
     remedy: String,
 }
 
 impl Finding {
     /// `line` counts from 1.
-    pub(crate) fn new(file: &str, line: usize, what: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { file: file.to_owned(), line, what: what.into(), remedy: remedy.into() }
+    pub(crate) fn new(
+        file: &str,
+        line: usize,
+        message: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self { file: file.to_owned(), line, message: message.into(), remedy: remedy.into() }
     }
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {}; {}", self.file, self.line, self.what, self.remedy)
+        write!(f, "{}:{}: {}; {}", self.file, self.line, self.message, self.remedy)
     }
 }
 
@@ -29,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finding_names_the_place_and_what_to_do() {
+    fn finding_displays_location_message_and_remedy() {
         let finding = Finding::new("a.rs", 7, "is too long", "split it");
         assert_eq!(finding.to_string(), "a.rs:7: is too long; split it");
     }

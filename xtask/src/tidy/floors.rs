@@ -1,21 +1,21 @@
-//! The floors of the crate graph: a crate uses only crates on lower floors. The table below is the one place that says
-//! which crate lives where; ARCHITECTURE.md shows the same (`map`).
+//! Crate layering. Each crate is assigned a dependency level ("floor") and may depend only on crates at lower levels.
+//! The table below is the single source for the levels; `map` renders it for ARCHITECTURE.md.
 
 use super::finding::Finding;
-use super::metadata::{Graph, Need};
+use super::metadata::{DependencyKind, Graph};
 
-/// Where a crate stands.
+/// A crate's dependency level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Floor {
     /// 0 is the lowest.
     Level(u8),
-    /// Used by tests of every floor, never by a product.
+    /// Used by tests at every level, never by production code.
     TestsOnly,
-    /// Used by developers, by no crate.
+    /// Developer tooling that no crate depends on.
     Tools,
 }
 
-/// Every crate, from the ground up.
+/// Every crate, lowest level first.
 pub(crate) const FLOORS: &[(&str, Floor)] = &[
     ("backoff", Floor::Level(0)),
     ("opamp-proto", Floor::Level(1)),
@@ -45,42 +45,42 @@ pub(crate) const FLOORS: &[(&str, Floor)] = &[
     ("xtask", Floor::Tools),
 ];
 
-/// The floor of a crate of the workspace; none for crates of others.
-pub(crate) fn of(name: &str) -> Option<Floor> {
+/// The level of a workspace crate; `None` for external crates.
+pub(crate) fn level_of(name: &str) -> Option<Floor> {
     FLOORS.iter().find(|(known, _)| *known == name).map(|(_, floor)| *floor)
 }
 
-/// Every edge goes down, and every crate has a floor.
+/// Checks that every crate has a level and depends only on lower ones.
 pub(crate) fn check(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, member) in &graph.members {
-        let Some(floor) = of(name) else {
-            let what = format!("crate `{name}` has no floor");
+        let Some(floor) = level_of(name) else {
+            let message = format!("crate `{name}` has no floor");
             findings.push(Finding::new(
                 &member.manifest,
                 1,
-                what,
+                message,
                 "add it to FLOORS in xtask/src/tidy/floors.rs",
             ));
             continue;
         };
-        for (dependency, need) in &member.direct {
-            let Some(below) = of(dependency) else { continue };
-            if !allowed(floor, below, *need) {
-                let what = format!("`{name}` ({floor:?}) uses `{dependency}` ({below:?})");
+        for (dependency, kind) in &member.direct {
+            let Some(dependency_floor) = level_of(dependency) else { continue };
+            if !allowed(floor, dependency_floor, *kind) {
+                let message = format!("`{name}` ({floor:?}) uses `{dependency}` ({dependency_floor:?})");
                 let remedy = "a crate uses only crates on lower floors: move the code down or the caller up";
-                findings.push(Finding::new(&member.manifest, 1, what, remedy));
+                findings.push(Finding::new(&member.manifest, 1, message, remedy));
             }
         }
     }
     findings
 }
 
-fn allowed(from: Floor, to: Floor, need: Need) -> bool {
+fn allowed(from: Floor, to: Floor, kind: DependencyKind) -> bool {
     match (from, to) {
         (Floor::Level(from), Floor::Level(to)) => to < from,
-        (Floor::Level(_), Floor::TestsOnly) => need == Need::Dev,
-        // What tests of the protocol crates use must not come back to them through their users.
+        (Floor::Level(_), Floor::TestsOnly) => kind == DependencyKind::Dev,
+        // The protocol crates' tests use the testkit, so it must not depend on their dependents.
         (Floor::TestsOnly, Floor::Level(to)) => to == 1,
         (_, Floor::Tools | Floor::TestsOnly) | (Floor::Tools, _) => false,
     }
@@ -91,29 +91,29 @@ mod tests {
     use super::super::metadata::Member;
     use super::*;
 
-    fn graph(name: &str, dependency: &str, need: Need) -> Graph {
-        let direct = [(dependency.to_owned(), need)].into();
+    fn graph(name: &str, dependency: &str, kind: DependencyKind) -> Graph {
+        let direct = [(dependency.to_owned(), kind)].into();
         let member = Member { manifest: format!("crates/{name}/Cargo.toml"), direct, ..Member::default() };
         Graph { members: [(name.to_owned(), member)].into() }
     }
 
     #[test]
-    fn an_edge_goes_down_and_neither_up_nor_sideways() {
-        assert_eq!(check(&graph("control-plane", "store", Need::Normal)), []);
-        assert_eq!(check(&graph("store", "control-plane", Need::Normal)).len(), 1);
-        assert_eq!(check(&graph("opamp-client", "opamp-server", Need::Dev)).len(), 1);
+    fn dependencies_must_point_to_lower_levels() {
+        assert_eq!(check(&graph("control-plane", "store", DependencyKind::Normal)), []);
+        assert_eq!(check(&graph("store", "control-plane", DependencyKind::Normal)).len(), 1);
+        assert_eq!(check(&graph("opamp-client", "opamp-server", DependencyKind::Dev)).len(), 1);
     }
 
     #[test]
-    fn the_testkit_is_for_tests() {
-        assert_eq!(check(&graph("opamp-server", "testkit", Need::Dev)), []);
-        assert_eq!(check(&graph("opamp-server", "testkit", Need::Normal)).len(), 1);
-        assert_eq!(check(&graph("testkit", "opamp-server", Need::Normal)).len(), 1);
+    fn testkit_is_allowed_only_as_a_dev_dependency() {
+        assert_eq!(check(&graph("opamp-server", "testkit", DependencyKind::Dev)), []);
+        assert_eq!(check(&graph("opamp-server", "testkit", DependencyKind::Normal)).len(), 1);
+        assert_eq!(check(&graph("testkit", "opamp-server", DependencyKind::Normal)).len(), 1);
     }
 
     #[test]
-    fn a_crate_without_a_floor_is_found() {
-        let finding = &check(&graph("attic", "bytes", Need::Normal))[0];
+    fn crate_without_a_level_is_reported() {
+        let finding = &check(&graph("attic", "bytes", DependencyKind::Normal))[0];
         assert_eq!(
             finding.to_string(),
             "crates/attic/Cargo.toml:1: crate `attic` has no floor; add it to FLOORS in xtask/src/tidy/floors.rs"

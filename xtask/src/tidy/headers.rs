@@ -1,15 +1,15 @@
-//! Every source file opens with a header of 1 to 10 lines: what it is, what it is not, where to go next.
+//! Every source file must start with a header comment of 1 to 10 lines that gives its purpose, scope and related files.
 
 use super::finding::Finding;
 use super::tree::{Kind, SourceFile, Tree};
 
 const MAX_LINES: usize = 10;
-/// Fewer letters than this say nothing that the file's name does not.
+/// A shorter header adds nothing to the file name.
 const MIN_LETTERS: usize = 12;
 
 /// Checks every source file.
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
-    // A page of HTML is a frame for what is written elsewhere.
+    // HTML files are only shells for content that is written elsewhere.
     tree.sources().filter(|file| file.kind != Kind::Html).filter_map(check_file).collect()
 }
 
@@ -19,7 +19,7 @@ fn check_file(file: &SourceFile) -> Option<Finding> {
         return Some(Finding::new(&file.path, 1, "has no header", remedy));
     };
     let crate_root = file.path.ends_with("/src/lib.rs");
-    let finding = |what: String| Some(Finding::new(&file.path, first, what, remedy));
+    let finding = |message: String| Some(Finding::new(&file.path, first, message, remedy));
     if crate_root && !header[0].starts_with("//!") {
         return finding("a crate's header is documentation and starts with //!".to_owned());
     }
@@ -28,15 +28,15 @@ fn check_file(file: &SourceFile) -> Option<Finding> {
         return finding("the header says nothing".to_owned());
     }
     // A crate's header is its front page in the documentation and may show an example.
-    let length = header.len() - drawn(&header);
+    let length = header.len() - fenced_lines(&header);
     if length > MAX_LINES && !crate_root {
         return finding(format!("the header has {length} lines"));
     }
     None
 }
 
-/// Lines of a drawing between fences, which may be as tall as it has to be.
-fn drawn(header: &[&str]) -> usize {
+/// Number of lines in fenced blocks, which do not count towards the limit.
+fn fenced_lines(header: &[&str]) -> usize {
     let fences = header.iter().enumerate().filter(|(_, line)| line.contains("```")).map(|(index, _)| index);
     let fences: Vec<usize> = fences.collect();
     fences.chunks_exact(2).map(|pair| pair[1] - pair[0] + 1).sum()
@@ -50,7 +50,7 @@ fn header(file: &SourceFile) -> Option<(usize, Vec<&str>)> {
         Some(end) => {
             let mut block = Vec::new();
             for (_, line) in lines {
-                // An opening and closing mark can be the same, as in Python.
+                // The opening and closing delimiters can be the same, as in Python.
                 let done = if block.is_empty() { closes(line, end) } else { line.contains(end) };
                 block.push(line);
                 if done {
@@ -60,7 +60,7 @@ fn header(file: &SourceFile) -> Option<(usize, Vec<&str>)> {
             block
         }
         None => {
-            let marks = line_marks(file.kind);
+            let marks = line_comment_prefixes(file.kind);
             let is_comment = |line: &str| marks.iter().any(|mark| line.trim_start().starts_with(mark));
             lines.map(|(_, line)| line).take_while(|line| is_comment(line)).collect()
         }
@@ -70,16 +70,18 @@ fn header(file: &SourceFile) -> Option<(usize, Vec<&str>)> {
 
 fn closes(line: &str, end: &str) -> bool {
     let line = line.trim();
-    line.len() > end.len() && line[1..].contains(end) && (end != PYTHON || line.matches(end).count() > 1)
+    line.len() > end.len()
+        && line[1..].contains(end)
+        && (end != TRIPLE_QUOTE || line.matches(end).count() > 1)
 }
 
-const PYTHON: &str = "\"\"\"";
+const TRIPLE_QUOTE: &str = "\"\"\"";
 
-/// The mark that ends a block comment which starts with this line.
+/// The closing delimiter of a block comment that starts on this line.
 fn block_end(kind: Kind, line: &str) -> Option<&'static str> {
     match kind {
         Kind::Svelte | Kind::Html if line.starts_with("<!--") => Some("-->"),
-        Kind::Python if line.starts_with(PYTHON) => Some(PYTHON),
+        Kind::Python if line.starts_with(TRIPLE_QUOTE) => Some(TRIPLE_QUOTE),
         Kind::Script | Kind::Css | Kind::Go | Kind::Java | Kind::Proto | Kind::Svelte
             if line.starts_with("/*") =>
         {
@@ -89,7 +91,7 @@ fn block_end(kind: Kind, line: &str) -> Option<&'static str> {
     }
 }
 
-fn line_marks(kind: Kind) -> &'static [&'static str] {
+fn line_comment_prefixes(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::Rust | Kind::Script | Kind::Svelte | Kind::Proto | Kind::Go | Kind::Java => &["//"],
         Kind::Sql => &["--"],
@@ -98,7 +100,7 @@ fn line_marks(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-/// What has to come before the header by the rules of its language.
+/// Whether the language requires this line to precede the header.
 fn is_preamble(kind: Kind, line: &str) -> bool {
     let line = line.trim().to_lowercase();
     line.is_empty()
@@ -112,7 +114,7 @@ fn is_preamble(kind: Kind, line: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn finds(path: &str, text: &str) -> Option<String> {
+    fn finding_for(path: &str, text: &str) -> Option<String> {
         check_file(&SourceFile::new(path, text)).map(|finding| finding.to_string())
     }
 
@@ -132,30 +134,32 @@ mod tests {
             ("a.css", "/* What this file is. */\n"),
             ("Makefile", "# What this file is.\nall:\n"),
         ] {
-            assert_eq!(finds(path, text), None, "{path}");
+            assert_eq!(finding_for(path, text), None, "{path}");
         }
     }
 
     #[test]
     fn a_file_without_a_header_is_found() {
-        let found = finds("a.rs", "\nuse b;\n").unwrap();
+        let found = finding_for("a.rs", "\nuse b;\n").unwrap();
         assert!(found.starts_with("a.rs:1: has no header; open it with 1 to 10 lines"), "{found}");
-        assert!(finds("a.py", "import os\n").is_some());
-        assert!(finds("a.css", "p {}\n").is_some());
+        assert!(finding_for("a.py", "import os\n").is_some());
+        assert!(finding_for("a.css", "p {}\n").is_some());
     }
 
     #[test]
-    fn an_empty_or_endless_header_is_found() {
-        assert!(finds("a.rs", "//! A.\nfn a() {}\n").is_some());
-        assert!(finds("a.rs", &"//! Another line of words.\n".repeat(11)).unwrap().contains("has 11 lines"));
+    fn too_short_or_too_long_header_is_reported() {
+        assert!(finding_for("a.rs", "//! A.\nfn a() {}\n").is_some());
+        assert!(
+            finding_for("a.rs", &"//! Another line of words.\n".repeat(11)).unwrap().contains("has 11 lines")
+        );
         let drawing = format!("//! What it is.\n//! ```text\n{}//! ```\n", "//! a -> b\n".repeat(20));
-        assert_eq!(finds("a.rs", &drawing), None);
-        assert!(finds("crates/a/src/lib.rs", &"//! Another line of words.\n".repeat(11)).is_none());
+        assert_eq!(finding_for("a.rs", &drawing), None);
+        assert!(finding_for("crates/a/src/lib.rs", &"//! Another line of words.\n".repeat(11)).is_none());
     }
 
     #[test]
-    fn a_crate_opens_with_documentation() {
-        let found = finds("crates/a/src/lib.rs", "// What this crate is for.\n").unwrap();
+    fn crate_header_must_be_a_doc_comment() {
+        let found = finding_for("crates/a/src/lib.rs", "// What this crate is for.\n").unwrap();
         assert!(found.contains("starts with //!"), "{found}");
     }
 }

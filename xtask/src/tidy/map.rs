@@ -1,4 +1,5 @@
-//! The map of crates in ARCHITECTURE.md, drawn from the floors and the crates' descriptions, so that it cannot age.
+//! The crate map in ARCHITECTURE.md, generated from the dependency levels and crate descriptions so that it stays
+//! current.
 
 use std::fmt::Write;
 
@@ -10,8 +11,8 @@ use super::tree::Tree;
 const PAGE: &str = "ARCHITECTURE.md";
 const BEGIN: &str = "<!-- the next block is printed by `cargo xtask map` -->";
 
-/// The block that belongs into ARCHITECTURE.md.
-pub(crate) fn draw(graph: &Graph) -> String {
+/// Renders the block for ARCHITECTURE.md.
+pub(crate) fn render(graph: &Graph) -> String {
     let width = FLOORS.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let mut block = format!("{BEGIN}\n```text\n");
     for (name, floor) in FLOORS {
@@ -27,10 +28,10 @@ pub(crate) fn draw(graph: &Graph) -> String {
     block
 }
 
-/// Whether the page shows today's map. Without the page there is nothing to be wrong.
+/// Checks that the page shows the current map. A missing page is not a finding.
 pub(crate) fn check(tree: &Tree, graph: &Graph) -> Vec<Finding> {
     let Some(page) = tree.get(PAGE) else { return Vec::new() };
-    if page.text.contains(&draw(graph)) {
+    if page.text.contains(&render(graph)) {
         return Vec::new();
     }
     let line = page.lines().find(|(_, line)| *line == BEGIN).map_or(1, |(number, _)| number);
@@ -49,16 +50,16 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_is_drawn_with_its_floor_and_description() {
-        assert!(draw(&graph()).contains("\n4 store          Speaks SQL\n"), "{}", draw(&graph()));
+    fn crate_is_rendered_with_its_level_and_description() {
+        assert!(render(&graph()).contains("\n4 store          Speaks SQL\n"), "{}", render(&graph()));
     }
 
     #[test]
-    fn an_old_map_is_found() {
-        let fresh = format!("# Map\n{}", draw(&graph()));
-        assert_eq!(check(&Tree::of(&[(PAGE, &fresh)]), &graph()), []);
+    fn stale_map_is_reported() {
+        let fresh = format!("# Map\n{}", render(&graph()));
+        assert_eq!(check(&Tree::from_files(&[(PAGE, &fresh)]), &graph()), []);
         let stale = format!("# Map\n\n{BEGIN}\n```text\n```\n");
-        let found = &check(&Tree::of(&[(PAGE, &stale)]), &graph())[0];
+        let found = &check(&Tree::from_files(&[(PAGE, &stale)]), &graph())[0];
         assert!(found.to_string().starts_with("ARCHITECTURE.md:3: does not show"), "{found}");
     }
 }

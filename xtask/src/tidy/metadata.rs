@@ -1,4 +1,4 @@
-//! The crate graph as cargo tells it: who depends on whom, directly and, for pure crates, in the end.
+//! The crate graph from cargo: direct dependencies and, for pure crates, transitive ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -9,14 +9,11 @@ use serde::Deserialize;
 
 use super::reach::PURE;
 
-/// Which builds need a dependency.
+/// The kind of a dependency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Need {
-    /// Every build.
+pub(crate) enum DependencyKind {
     Normal,
-    /// The build script.
     Build,
-    /// Tests and examples only.
     Dev,
 }
 
@@ -26,10 +23,10 @@ pub(crate) struct Member {
     pub(crate) description: String,
     /// Path of its manifest from the root.
     pub(crate) manifest: String,
-    /// What the manifest names.
-    pub(crate) direct: BTreeSet<(String, Need)>,
-    /// For pure crates: every package in a build of it alone, tests aside.
-    pub(crate) reach: BTreeSet<String>,
+    /// Direct dependencies.
+    pub(crate) direct: BTreeSet<(String, DependencyKind)>,
+    /// For pure crates: all transitive dependencies when built alone, excluding dev-dependencies.
+    pub(crate) transitive: BTreeSet<String>,
 }
 
 /// All crates of the workspace by name.
@@ -59,23 +56,23 @@ struct Dependency {
 }
 
 impl Graph {
-    /// Asks cargo.
+    /// Loads the graph by running cargo.
     pub(crate) fn read(root: &Path) -> Result<Self> {
         let mut graph =
             Self::parse(&cargo(root, &["metadata", "--format-version=1", "--no-deps", "--locked"])?)?;
         for name in PURE {
-            // Not from the metadata: there the features of all members are mixed, and what a server switches on
-            // in a shared dependency would look as if the pure crate had asked for it.
+            // Uses `cargo tree` because the metadata unifies features across all members: a feature that a server
+            // enables in a shared dependency would be attributed to the pure crate.
             let tree =
                 ["tree", "--locked", "--edges=normal", "--prefix=none", "--format={p}", "--package", name];
             if let Some(member) = graph.members.get_mut(*name) {
-                member.reach = packages(&String::from_utf8(cargo(root, &tree)?)?);
+                member.transitive = packages(&String::from_utf8(cargo(root, &tree)?)?);
             }
         }
         Ok(graph)
     }
 
-    /// Reads the answer of `cargo metadata --no-deps`.
+    /// Parses the output of `cargo metadata --no-deps`.
     fn parse(json: &[u8]) -> Result<Self> {
         let metadata: Metadata =
             serde_json::from_slice(json).context("read what `cargo metadata` printed")?;
@@ -84,8 +81,8 @@ impl Graph {
             let member = Member {
                 description: package.description.unwrap_or_default(),
                 manifest: manifest.unwrap_or(&package.manifest_path).trim_start_matches('/').to_owned(),
-                direct: package.dependencies.iter().map(Dependency::named).collect(),
-                reach: BTreeSet::new(),
+                direct: package.dependencies.iter().map(Dependency::name_and_kind).collect(),
+                transitive: BTreeSet::new(),
             };
             (package.name, member)
         };
@@ -94,22 +91,22 @@ impl Graph {
 }
 
 impl Dependency {
-    fn named(&self) -> (String, Need) {
-        let need = match self.kind.as_deref() {
-            Some("dev") => Need::Dev,
-            Some("build") => Need::Build,
-            _ => Need::Normal,
+    fn name_and_kind(&self) -> (String, DependencyKind) {
+        let kind = match self.kind.as_deref() {
+            Some("dev") => DependencyKind::Dev,
+            Some("build") => DependencyKind::Build,
+            _ => DependencyKind::Normal,
         };
-        (self.name.clone(), need)
+        (self.name.clone(), kind)
     }
 }
 
 fn cargo(root: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
     let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let answer = Command::new(program).args(arguments).current_dir(root).output().context("run cargo")?;
-    let error = String::from_utf8_lossy(&answer.stderr);
-    ensure!(answer.status.success(), "`cargo {}` failed: {error}", arguments.join(" "));
-    Ok(answer.stdout)
+    let output = Command::new(program).args(arguments).current_dir(root).output().context("run cargo")?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "`cargo {}` failed: {error}", arguments.join(" "));
+    Ok(output.stdout)
 }
 
 /// The names in lines such as `bytes v1.12.2 (*)`; the first line is the crate itself.
@@ -121,7 +118,7 @@ fn packages(tree: &str) -> BTreeSet<String> {
 mod tests {
     use super::*;
 
-    const ANSWER: &str = r#"{
+    const METADATA: &str = r#"{
         "workspace_root": "/somewhere",
         "packages": [
             {"name": "a", "description": "The first", "manifest_path": "/somewhere/crates/a/Cargo.toml",
@@ -130,17 +127,17 @@ mod tests {
     }"#;
 
     #[test]
-    fn members_are_read_with_what_they_name() {
-        let graph = Graph::parse(ANSWER.as_bytes()).unwrap();
+    fn members_are_parsed_with_their_dependencies() {
+        let graph = Graph::parse(METADATA.as_bytes()).unwrap();
         let member = &graph.members["a"];
         assert_eq!(member.manifest, "crates/a/Cargo.toml");
         assert_eq!(member.description, "The first");
-        let direct = [("b".to_owned(), Need::Normal), ("c".to_owned(), Need::Dev)];
+        let direct = [("b".to_owned(), DependencyKind::Normal), ("c".to_owned(), DependencyKind::Dev)];
         assert_eq!(member.direct, direct.into());
     }
 
     #[test]
-    fn a_tree_is_read_without_its_root() {
+    fn cargo_tree_output_is_parsed_without_its_root() {
         let tree = "model v0.1.0 (/somewhere)\nbytes v1.12.2\nprost v0.14.6\nbytes v1.12.2 (*)\n";
         assert_eq!(packages(tree), ["bytes".to_owned(), "prost".to_owned()].into());
     }

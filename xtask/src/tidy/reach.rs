@@ -1,13 +1,13 @@
-//! What a crate may depend on, directly or in the end. The walls that source code can break are in `walls`.
+//! Restrictions on direct and transitive dependencies. Restrictions on source code are in `restricted_paths`.
 
 use super::finding::Finding;
-use super::metadata::{Graph, Need};
+use super::metadata::{DependencyKind, Graph};
 
-/// Crates that only think: time and chance come in as arguments, and nothing goes out but return values.
+/// Sans-I/O crates: time and randomness are passed in as arguments, and return values are the only output.
 pub(crate) const PURE: &[&str] =
     &["backoff", "opamp-proto", "host-proto", "reconcile", "scheduler", "model", "compose", "agent-config"];
 
-/// What must not end up in a pure crate, whoever brings it.
+/// Crates that a pure crate must not depend on, even transitively, and the effect that each introduces.
 const IMPURE: &[(&str, &str)] = &[
     ("tokio", "a runtime"),
     ("mio", "sockets"),
@@ -24,28 +24,36 @@ const IMPURE: &[(&str, &str)] = &[
     ("tracing-subscriber", "output"),
 ];
 
-/// Dependencies that have a home: who may name them, for which builds, and why nobody else.
-struct Home {
+/// A dependency that only the listed crates may use directly, and the reason.
+struct RestrictedDependency {
     dependency: &'static str,
     crates: &'static [&'static str],
-    why: &'static str,
+    reason: &'static str,
 }
 
-const HOMES: &[Home] = &[
-    Home { dependency: "rusqlite", crates: &["store"], why: "only store speaks SQL" },
-    Home { dependency: "tokio-postgres", crates: &["store"], why: "only store speaks SQL" },
-    Home {
+const RESTRICTED: &[RestrictedDependency] = &[
+    RestrictedDependency { dependency: "rusqlite", crates: &["store"], reason: "only store speaks SQL" },
+    RestrictedDependency {
+        dependency: "tokio-postgres",
+        crates: &["store"],
+        reason: "only store speaks SQL",
+    },
+    RestrictedDependency {
         dependency: "axum",
         crates: &["server-base", "fleet", "hosting", "control-plane"],
-        why: "the API lives in the server crates",
+        reason: "the API lives in the server crates",
     },
-    Home { dependency: "tower-http", crates: &["control-plane"], why: "the API lives in control-plane" },
-    Home {
+    RestrictedDependency {
+        dependency: "tower-http",
+        crates: &["control-plane"],
+        reason: "the API lives in control-plane",
+    },
+    RestrictedDependency {
         dependency: "hyper",
         crates: &["opamp-client", "opamp-server", "host-agent", "ingress", "server-base", "hosting"],
-        why: "HTTP is spoken by the protocols' shells and by the server",
+        reason: "HTTP is spoken by the protocols' shells and by the server",
     },
-    Home {
+    RestrictedDependency {
         dependency: "yawc",
         crates: &[
             "outbound",
@@ -57,51 +65,80 @@ const HOMES: &[Home] = &[
             "bench",
             "testkit",
         ],
-        why: "WebSocket is spoken by the protocols' shells, the load harness and test peers",
+        reason: "WebSocket is spoken by the protocols' shells, the load harness and test peers",
     },
-    Home {
+    RestrictedDependency {
         dependency: "reqwest",
         crates: &["api", "bench", "server-base"],
-        why: "the typed client lives in api; bench downloads packages; server-base sends webhooks",
+        reason: "the typed client lives in api; bench downloads packages; server-base sends webhooks",
     },
-    Home { dependency: "clap", crates: &["muster", "bench"], why: "the command line lives in muster" },
-    Home { dependency: "comfy-table", crates: &["muster"], why: "the command line lives in muster" },
-    Home { dependency: "rpassword", crates: &["muster"], why: "the command line lives in muster" },
-    Home { dependency: "mimalloc", crates: &["muster"], why: "only a program chooses its allocator" },
-    Home {
+    RestrictedDependency {
+        dependency: "clap",
+        crates: &["muster", "bench"],
+        reason: "the command line lives in muster",
+    },
+    RestrictedDependency {
+        dependency: "comfy-table",
+        crates: &["muster"],
+        reason: "the command line lives in muster",
+    },
+    RestrictedDependency {
+        dependency: "rpassword",
+        crates: &["muster"],
+        reason: "the command line lives in muster",
+    },
+    RestrictedDependency {
+        dependency: "mimalloc",
+        crates: &["muster"],
+        reason: "only a program chooses its allocator",
+    },
+    RestrictedDependency {
         dependency: "tracing-subscriber",
         crates: &["muster"],
-        why: "only a program chooses where logs go",
+        reason: "only a program chooses where logs go",
     },
-    Home { dependency: "anyhow", crates: &["muster", "bench", "xtask"], why: "libraries have typed errors" },
-    Home {
+    RestrictedDependency {
+        dependency: "anyhow",
+        crates: &["muster", "bench", "xtask"],
+        reason: "libraries have typed errors",
+    },
+    RestrictedDependency {
         dependency: "rcgen",
         crates: &["server-base", "opamp-client", "ingress", "bench", "testkit"],
-        why: "the CAs live in server-base; the others make requests or throwaway certificates",
+        reason: "the CAs live in server-base; the others make requests or throwaway certificates",
     },
-    Home { dependency: "argon2", crates: &["server-base"], why: "logins live in server-base" },
-    Home { dependency: "protox", crates: &["xtask"], why: "generated code is committed" },
-    Home { dependency: "prost-build", crates: &["xtask"], why: "generated code is committed" },
+    RestrictedDependency {
+        dependency: "argon2",
+        crates: &["server-base"],
+        reason: "logins live in server-base",
+    },
+    RestrictedDependency { dependency: "protox", crates: &["xtask"], reason: "generated code is committed" },
+    RestrictedDependency {
+        dependency: "prost-build",
+        crates: &["xtask"],
+        reason: "generated code is committed",
+    },
 ];
 
-/// Every rule above; tests may use what they need.
+/// Checks all rules above. Dev-dependencies are exempt.
 pub(crate) fn check(graph: &Graph) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, member) in &graph.members {
         if PURE.contains(&name.as_str()) {
-            for (impure, brings) in IMPURE.iter().filter(|(impure, _)| member.reach.contains(*impure)) {
-                let what = format!("`{name}` is pure, but `{impure}` brings {brings} into it");
+            for (impure, effect) in IMPURE.iter().filter(|(impure, _)| member.transitive.contains(*impure)) {
+                let message = format!("`{name}` is pure, but `{impure}` brings {effect} into it");
                 let remedy = format!("drop what needs it (`cargo tree -p {name} -i {impure}` shows who)");
-                findings.push(Finding::new(&member.manifest, 1, what, remedy));
+                findings.push(Finding::new(&member.manifest, 1, message, remedy));
             }
         }
-        for home in HOMES.iter().filter(|home| !home.crates.contains(&name.as_str())) {
-            let named =
-                |(dependency, need): &&(String, Need)| dependency == home.dependency && *need != Need::Dev;
-            if member.direct.iter().any(|entry| named(&entry)) {
-                let what = format!("`{name}` depends on `{}`", home.dependency);
-                let remedy = format!("{}: put the code there ({})", home.why, home.crates.join(", "));
-                findings.push(Finding::new(&member.manifest, 1, what, remedy));
+        for rule in RESTRICTED.iter().filter(|rule| !rule.crates.contains(&name.as_str())) {
+            let is_restricted = |(dependency, kind): &&(String, DependencyKind)| {
+                dependency == rule.dependency && *kind != DependencyKind::Dev
+            };
+            if member.direct.iter().any(|entry| is_restricted(&entry)) {
+                let message = format!("`{name}` depends on `{}`", rule.dependency);
+                let remedy = format!("{}: put the code there ({})", rule.reason, rule.crates.join(", "));
+                findings.push(Finding::new(&member.manifest, 1, message, remedy));
             }
         }
     }
@@ -113,18 +150,18 @@ mod tests {
     use super::super::metadata::Member;
     use super::*;
 
-    fn graph(name: &str, direct: &[(&str, Need)], reach: &[&str]) -> Graph {
+    fn graph(name: &str, direct: &[(&str, DependencyKind)], transitive: &[&str]) -> Graph {
         let member = Member {
             manifest: "Cargo.toml".to_owned(),
-            direct: direct.iter().map(|(name, need)| ((*name).to_owned(), *need)).collect(),
-            reach: reach.iter().map(|name| (*name).to_owned()).collect(),
+            direct: direct.iter().map(|(name, kind)| ((*name).to_owned(), *kind)).collect(),
+            transitive: transitive.iter().map(|name| (*name).to_owned()).collect(),
             ..Member::default()
         };
         Graph { members: [(name.to_owned(), member)].into() }
     }
 
     #[test]
-    fn a_pure_crate_reaches_no_clock() {
+    fn pure_crate_must_not_depend_on_a_runtime() {
         let finding = &check(&graph("model", &[], &["serde", "tokio"]))[0];
         assert_eq!(
             finding.to_string(),
@@ -136,13 +173,13 @@ mod tests {
 
     #[test]
     fn sql_stays_in_the_store() {
-        assert_eq!(check(&graph("store", &[("rusqlite", Need::Normal)], &[])), []);
-        assert_eq!(check(&graph("control-plane", &[("rusqlite", Need::Normal)], &[])).len(), 1);
+        assert_eq!(check(&graph("store", &[("rusqlite", DependencyKind::Normal)], &[])), []);
+        assert_eq!(check(&graph("control-plane", &[("rusqlite", DependencyKind::Normal)], &[])).len(), 1);
     }
 
     #[test]
-    fn tests_may_use_what_they_need() {
-        assert_eq!(check(&graph("opamp-server", &[("axum", Need::Dev)], &[])), []);
-        assert_eq!(check(&graph("opamp-server", &[("axum", Need::Normal)], &[])).len(), 1);
+    fn dev_dependencies_are_exempt() {
+        assert_eq!(check(&graph("opamp-server", &[("axum", DependencyKind::Dev)], &[])), []);
+        assert_eq!(check(&graph("opamp-server", &[("axum", DependencyKind::Normal)], &[])).len(), 1);
     }
 }

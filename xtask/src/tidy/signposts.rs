@@ -1,13 +1,13 @@
-//! Files that the pages name in backticks exist, so that ARCHITECTURE.md and the decisions lead somewhere. A name may
-//! leave out the folders before it.
+//! Checks that files named in backticks in ARCHITECTURE.md and the decision records exist. A name may omit leading
+//! directories.
 
 use super::finding::Finding;
 use super::tree::{SourceFile, Tree};
 
-/// Endings of names that are meant as files.
-const ENDINGS: &[&str] = &[".rs", ".toml", ".sql", ".proto", ".py", ".ts", ".svelte"];
+/// Extensions that mark a name as a file.
+const EXTENSIONS: &[&str] = &[".rs", ".toml", ".sql", ".proto", ".py", ".ts", ".svelte"];
 
-/// Looks at ARCHITECTURE.md and the pages of decisions.
+/// Checks ARCHITECTURE.md and the decision records.
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     let is_page =
         |file: &&SourceFile| file.path == "ARCHITECTURE.md" || file.path.starts_with("docs/decisions/");
@@ -19,8 +19,13 @@ fn check_page(page: &SourceFile, tree: &Tree) -> Vec<Finding> {
     for (number, line) in page.lines() {
         for name in line.split('`').skip(1).step_by(2).filter(|name| is_file_name(name)) {
             if !exists(name, tree) {
-                let what = format!("there is no file `{name}`");
-                findings.push(Finding::new(&page.path, number, what, "name the file as it is called today"));
+                let message = format!("there is no file `{name}`");
+                findings.push(Finding::new(
+                    &page.path,
+                    number,
+                    message,
+                    "name the file as it is called today",
+                ));
             }
         }
     }
@@ -28,7 +33,7 @@ fn check_page(page: &SourceFile, tree: &Tree) -> Vec<Finding> {
 }
 
 fn is_file_name(name: &str) -> bool {
-    ENDINGS.iter().any(|ending| name.len() > ending.len() && name.ends_with(ending))
+    EXTENSIONS.iter().any(|extension| name.len() > extension.len() && name.ends_with(extension))
         && !name.contains(['*', ' '])
 }
 
@@ -44,10 +49,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_a_page_names_exists() {
+    fn missing_referenced_file_is_reported() {
         let page =
             "# A\n`agents/apply.rs` and `apply.rs`, `x::y`, `proto/*.proto`, `pply.rs` and `gone.rs`\n";
-        let tree = Tree::of(&[("ARCHITECTURE.md", page), ("crates/store/src/agents/apply.rs", "")]);
+        let tree = Tree::from_files(&[("ARCHITECTURE.md", page), ("crates/store/src/agents/apply.rs", "")]);
         let found: Vec<String> = check(&tree).iter().map(ToString::to_string).collect();
         assert_eq!(
             found,

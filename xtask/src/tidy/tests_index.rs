@@ -1,5 +1,5 @@
-//! The tests of the repository by name, in every language that it has tests in. Found by the way they are written,
-//! not by running anything.
+//! An index of the repository's tests by name, in all languages. Built by scanning the source, without running
+//! anything.
 
 use super::budgets::function_name;
 use super::tree::{Kind, SourceFile, Tree};
@@ -11,7 +11,7 @@ pub(crate) struct Test {
     pub(crate) line: usize,
     /// The crate, for tests in Rust.
     pub(crate) crate_name: Option<String>,
-    /// The function in Rust, Python and Go; the sentence in TypeScript.
+    /// The function name in Rust, Python and Go; the title in TypeScript.
     pub(crate) name: String,
 }
 
@@ -22,7 +22,7 @@ pub(crate) struct TestIndex {
 }
 
 impl TestIndex {
-    /// Reads the tests out of the files.
+    /// Scans the source files for tests.
     pub(crate) fn build(tree: &Tree) -> Self {
         Self { tests: tree.sources().flat_map(tests_of).collect() }
     }
@@ -84,7 +84,7 @@ fn is_test_attribute(line: &str) -> bool {
     path.rsplit("::").next() == Some("test")
 }
 
-/// The sentence in `test("…"` or `it('…'`.
+/// The title in `test("…"` or `it('…'`.
 fn script_test(line: &str) -> Option<&str> {
     let line = line.trim_start();
     let rest = ["test(", "it(", "test.each", "it.each"].iter().find_map(|start| line.strip_prefix(start))?;
@@ -93,7 +93,7 @@ fn script_test(line: &str) -> Option<&str> {
     rest[open + 1..].split(quote).next()
 }
 
-/// The name that `start` is the beginning of: `test_…` of Python, `Test…` of Go.
+/// The function name, if the line begins with `start`: `test_…` in Python, `Test…` in Go.
 fn prefixed<'a>(line: &'a str, start: &str) -> Option<&'a str> {
     let line = line.trim_start();
     let keyword = start.split(' ').next()?;
@@ -112,7 +112,7 @@ mod tests {
     fn tests_are_found_in_every_language() {
         let rust = "//! A.\n#[test]\nfn one() {}\n\n#[tokio::test(flavor = \"multi_thread\")]\n// why\nasync fn two() {}\n\
                     fn helper() {}\nproptest! {\n    #[test]\n    fn three(a in 0..3u8) {}\n}\n#[cfg(test)]\nmod tests {}\n";
-        let tree = Tree::of(&[
+        let tree = Tree::from_files(&[
             ("crates/model/tests/a.rs", rust),
             ("console/a.test.ts", "// A.\n  it('shows a row', () => {\n"),
             ("interop/tests/a.py", "# A.\ndef test_go_agent(world):\n    def help(): pass\n"),

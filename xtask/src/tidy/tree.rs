@@ -1,11 +1,11 @@
-//! The text files of the repository, read once. What git ignores is not looked at; what it does not track yet is.
+//! The repository's text files, read once. Includes untracked files and excludes ignored ones.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// What a file is written in, as far as the checks care.
+/// A file's language, as far as the checks distinguish it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Rust,
@@ -24,8 +24,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    fn of(path: &str, text: &str) -> Self {
-        match path.rsplit('/').next().unwrap_or(path).rsplit_once('.').map(|(_, ending)| ending) {
+    fn detect(path: &str, text: &str) -> Self {
+        match path.rsplit('/').next().unwrap_or(path).rsplit_once('.').map(|(_, extension)| extension) {
             Some("rs") => Self::Rust,
             Some("ts" | "mts" | "js" | "mjs" | "cjs") => Self::Script,
             Some("svelte") => Self::Svelte,
@@ -50,7 +50,7 @@ impl Kind {
         }
     }
 
-    /// Whether people wrote it as a program.
+    /// Whether this is source code.
     pub(crate) fn is_source(self) -> bool {
         !matches!(self, Self::Prose | Self::Other)
     }
@@ -66,12 +66,12 @@ pub(crate) struct SourceFile {
 }
 
 impl SourceFile {
-    /// A file as it would be read from disk.
+    /// Creates a file and detects its language.
     pub(crate) fn new(path: &str, text: &str) -> Self {
-        Self { path: path.to_owned(), kind: Kind::of(path, text), text: text.to_owned() }
+        Self { path: path.to_owned(), kind: Kind::detect(path, text), text: text.to_owned() }
     }
 
-    /// Whether a program wrote it: such files follow their generator and not the house.
+    /// Whether the file is generated, and therefore exempt from style rules.
     pub(crate) fn is_generated(&self) -> bool {
         self.text.lines().take(5).any(|line| {
             let line = line.to_lowercase();
@@ -100,7 +100,7 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// Reads what git knows about or would offer to add. Files that are no UTF-8 text are left out.
+    /// Reads tracked and untracked files, except ignored ones. Files that are not UTF-8 are skipped.
     pub(crate) fn read(root: &Path) -> Result<Self> {
         let listing = Command::new("git")
             .args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
@@ -121,9 +121,9 @@ impl Tree {
         Ok(Self { files: paths.iter().filter_map(read).collect() })
     }
 
-    /// A made-up repository.
+    /// An in-memory repository for tests.
     #[cfg(test)]
-    pub(crate) fn of(files: &[(&str, &str)]) -> Self {
+    pub(crate) fn from_files(files: &[(&str, &str)]) -> Self {
         Self { files: files.iter().map(|(path, text)| SourceFile::new(path, text)).collect() }
     }
 
@@ -131,7 +131,7 @@ impl Tree {
         self.files.iter().find(|file| file.path == path)
     }
 
-    /// Programs that people wrote.
+    /// Source files that are not generated.
     pub(crate) fn sources(&self) -> impl Iterator<Item = &SourceFile> {
         self.files.iter().filter(|file| file.kind.is_source() && !file.is_generated())
     }
@@ -142,20 +142,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scripts_without_an_ending_are_told_by_their_first_line() {
+    fn scripts_without_an_extension_are_detected_by_shebang() {
         assert_eq!(SourceFile::new("interop/run", "#!/usr/bin/env python3\n").kind, Kind::Python);
         assert_eq!(SourceFile::new("tools/bootstrap", "#!/bin/bash\n").kind, Kind::Shell);
         assert_eq!(SourceFile::new("LICENSE", "Apache License\n").kind, Kind::Other);
     }
 
     #[test]
-    fn generated_files_are_no_sources() {
-        let tree = Tree::of(&[("a.rs", "// Generated from x.proto by y\nfn a() {}\n"), ("b.rs", "//! B.\n")]);
+    fn generated_files_are_not_sources() {
+        let tree = Tree::from_files(&[
+            ("a.rs", "// Generated from x.proto by y\nfn a() {}\n"),
+            ("b.rs", "//! B.\n"),
+        ]);
         assert_eq!(tree.sources().map(|file| file.path.as_str()).collect::<Vec<_>>(), ["b.rs"]);
     }
 
     #[test]
-    fn a_file_knows_its_crate() {
+    fn crate_name_is_derived_from_the_path() {
         assert_eq!(SourceFile::new("crates/store/src/lib.rs", "").crate_name(), Some("store"));
         assert_eq!(SourceFile::new("xtask/src/main.rs", "").crate_name(), Some("xtask"));
         assert_eq!(SourceFile::new("console/src/app.ts", "").crate_name(), None);

@@ -1,39 +1,51 @@
-//! Walls that a line of source can break: names that some crates must not use. Clippy keeps the same walls where it can
-//! (`clippy.toml` of a crate), but it knows single functions and not whole modules, and nobody may forget one.
+//! Rust paths that some crates must not use. Clippy enforces the same rules where it can (a crate's `clippy.toml`), but
+//! it matches single functions rather than whole modules, so one is easily missed.
 
 use super::finding::Finding;
 use super::reach::PURE;
 use super::tree::{Kind, SourceFile, Tree};
 
-/// A name and who may use it.
-struct Wall {
+/// A path and the files that may use it.
+struct RestrictedPath {
     name: &'static str,
     allowed: fn(&SourceFile) -> bool,
-    why: &'static str,
+    reason: &'static str,
 }
 
-const WALLS: &[Wall] = &[
-    Wall { name: "std::time::Instant", allowed: not_pure, why: "pure crates are told the time as a Moment" },
-    Wall { name: "std::time::SystemTime", allowed: not_pure, why: "pure crates are told the time" },
-    Wall { name: "Instant::now", allowed: not_pure, why: "pure crates are told the time as a Moment" },
-    Wall { name: "SystemTime::now", allowed: not_pure, why: "pure crates are told the time" },
-    Wall { name: "std::fs", allowed: not_pure, why: "pure crates touch no files" },
-    Wall { name: "std::net::Tcp", allowed: not_pure, why: "pure crates open no sockets" },
-    Wall { name: "std::net::Udp", allowed: not_pure, why: "pure crates open no sockets" },
-    Wall { name: "std::env::", allowed: not_pure, why: "pure crates read no environment" },
-    Wall { name: "std::process", allowed: not_pure, why: "pure crates start nothing" },
-    Wall { name: "std::thread", allowed: not_pure, why: "pure crates have no threads" },
-    Wall {
+const RESTRICTED_PATHS: &[RestrictedPath] = &[
+    RestrictedPath {
+        name: "std::time::Instant",
+        allowed: not_pure,
+        reason: "pure crates are told the time as a Moment",
+    },
+    RestrictedPath {
+        name: "std::time::SystemTime",
+        allowed: not_pure,
+        reason: "pure crates are told the time",
+    },
+    RestrictedPath {
+        name: "Instant::now",
+        allowed: not_pure,
+        reason: "pure crates are told the time as a Moment",
+    },
+    RestrictedPath { name: "SystemTime::now", allowed: not_pure, reason: "pure crates are told the time" },
+    RestrictedPath { name: "std::fs", allowed: not_pure, reason: "pure crates touch no files" },
+    RestrictedPath { name: "std::net::Tcp", allowed: not_pure, reason: "pure crates open no sockets" },
+    RestrictedPath { name: "std::net::Udp", allowed: not_pure, reason: "pure crates open no sockets" },
+    RestrictedPath { name: "std::env::", allowed: not_pure, reason: "pure crates read no environment" },
+    RestrictedPath { name: "std::process", allowed: not_pure, reason: "pure crates start nothing" },
+    RestrictedPath { name: "std::thread", allowed: not_pure, reason: "pure crates have no threads" },
+    RestrictedPath {
         name: "hyper::server",
         allowed: serves_http,
-        why: "HTTP is served by ingress, opamp-server and server-base",
+        reason: "HTTP is served by ingress, opamp-server and server-base",
     },
-    Wall {
+    RestrictedPath {
         name: "hyper_util::server",
         allowed: serves_http,
-        why: "HTTP is served by ingress, opamp-server and server-base",
+        reason: "HTTP is served by ingress, opamp-server and server-base",
     },
-    Wall { name: "rusqlite::", allowed: is_store, why: "only store speaks SQL" },
+    RestrictedPath { name: "rusqlite::", allowed: is_store, reason: "only store speaks SQL" },
 ];
 
 fn not_pure(file: &SourceFile) -> bool {
@@ -52,17 +64,19 @@ fn is_test(file: &SourceFile) -> bool {
     file.path.contains("/tests/") || file.path.contains("/examples/")
 }
 
-/// Every name in `WALLS`, outside comments.
+/// Reports uses of `RESTRICTED_PATHS` outside comments.
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let own =
+    let is_checked =
         |file: &&SourceFile| file.kind == Kind::Rust && file.crate_name().is_some_and(|name| name != "xtask");
-    for file in tree.sources().filter(own) {
+    for file in tree.sources().filter(is_checked) {
         for (number, line) in file.lines() {
             let code = line.split("//").next().unwrap_or(line);
-            for wall in WALLS.iter().filter(|wall| code.contains(wall.name) && !(wall.allowed)(file)) {
-                let what = format!("`{}` is used here", wall.name);
-                findings.push(Finding::new(&file.path, number, what, wall.why));
+            for rule in
+                RESTRICTED_PATHS.iter().filter(|rule| code.contains(rule.name) && !(rule.allowed)(file))
+            {
+                let message = format!("`{}` is used here", rule.name);
+                findings.push(Finding::new(&file.path, number, message, rule.reason));
             }
         }
     }
@@ -77,10 +91,10 @@ mod tests {
     fn a_pure_crate_reads_no_clock_and_no_file() {
         let text = "//! A.\n// std::fs is far away\nuse std::fs;\nlet now = Instant::now();\n";
         let findings =
-            check(&Tree::of(&[("crates/model/src/lib.rs", text), ("crates/store/src/lib.rs", text)]));
-        let places: Vec<String> = findings.iter().map(ToString::to_string).collect();
+            check(&Tree::from_files(&[("crates/model/src/lib.rs", text), ("crates/store/src/lib.rs", text)]));
+        let messages: Vec<String> = findings.iter().map(ToString::to_string).collect();
         assert_eq!(
-            places,
+            messages,
             [
                 "crates/model/src/lib.rs:3: `std::fs` is used here; pure crates touch no files",
                 "crates/model/src/lib.rs:4: `Instant::now` is used here; pure crates are told the time as a Moment",
@@ -89,10 +103,10 @@ mod tests {
     }
 
     #[test]
-    fn sql_and_http_servers_have_their_homes() {
+    fn sql_and_http_servers_are_restricted_to_their_crates() {
         let sql = "//! A.\nuse rusqlite::Connection;\n";
         let http = "//! A.\nuse hyper_util::server::conn::auto;\n";
-        let tree = Tree::of(&[
+        let tree = Tree::from_files(&[
             ("crates/store/src/a.rs", sql),
             ("crates/api/src/a.rs", sql),
             ("crates/opamp-server/src/a.rs", http),

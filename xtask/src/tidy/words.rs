@@ -1,48 +1,49 @@
 //! Text that no file may contain: markers of unfinished work, ignored tests, and download URLs in npm lockfiles.
 //!
-//! This file spells all of them and is the only one that may.
+//! This file lists them, and is therefore exempt.
 
 use super::finding::Finding;
 use super::tree::{SourceFile, Tree};
 
 const SELF: &str = "xtask/src/tidy/words.rs";
 
-/// What to look for and what to do about it.
+/// A banned string and the suggested fix.
 struct Ban {
     text: &'static str,
-    how: How,
+    match_mode: MatchMode,
     remedy: &'static str,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum How {
-    /// As written, letters and digits on neither side.
+enum MatchMode {
+    /// Matches as a whole word.
     Word,
-    /// As written, anywhere.
+    /// Matches as a substring.
     Anywhere,
 }
 
-const GAP: &str = "finish it, or write a row of docs/CONFORMANCE.md or a page of docs/decisions";
-const HOST: &str = "leave the registry to the configuration of the package manager";
+const UNFINISHED_REMEDY: &str =
+    "finish it, or write a row of docs/CONFORMANCE.md or a page of docs/decisions";
+const REGISTRY_REMEDY: &str = "leave the registry to the configuration of the package manager";
 
 const BANS: &[Ban] = &[
-    Ban { text: "TODO", how: How::Word, remedy: GAP },
-    Ban { text: "FIXME", how: How::Word, remedy: GAP },
-    Ban { text: "XXX", how: How::Word, remedy: GAP },
-    Ban { text: "todo!", how: How::Word, remedy: GAP },
-    Ban { text: "unimplemented!", how: How::Word, remedy: GAP },
+    Ban { text: "TODO", match_mode: MatchMode::Word, remedy: UNFINISHED_REMEDY },
+    Ban { text: "FIXME", match_mode: MatchMode::Word, remedy: UNFINISHED_REMEDY },
+    Ban { text: "XXX", match_mode: MatchMode::Word, remedy: UNFINISHED_REMEDY },
+    Ban { text: "todo!", match_mode: MatchMode::Word, remedy: UNFINISHED_REMEDY },
+    Ban { text: "unimplemented!", match_mode: MatchMode::Word, remedy: UNFINISHED_REMEDY },
     Ban {
         text: "#[ignore",
-        how: How::Anywhere,
+        match_mode: MatchMode::Anywhere,
         remedy: "assert today's wrong answer and name the conformance row",
     },
-    Ban { text: "\"resolved\": \"http", how: How::Anywhere, remedy: HOST },
+    Ban { text: "\"resolved\": \"http", match_mode: MatchMode::Anywhere, remedy: REGISTRY_REMEDY },
 ];
 
-/// Places where a word is right all the same: file, word, reason.
+/// Exceptions, as file, text and reason.
 const ALLOWED: &[(&str, &str, &str)] = &[];
 
-/// Looks through every text file.
+/// Checks every text file.
 pub(crate) fn check(tree: &Tree) -> Vec<Finding> {
     tree.files.iter().filter(|file| file.path != SELF).flat_map(check_file).collect()
 }
@@ -67,9 +68,9 @@ impl Ban {
             let before = line[..start].chars().next_back();
             let after = line[start + self.text.len()..].chars().next();
             let word = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
-            match self.how {
-                How::Anywhere => true,
-                How::Word => !word(before) && (self.text.ends_with('!') || !word(after)),
+            match self.match_mode {
+                MatchMode::Anywhere => true,
+                MatchMode::Word => !word(before) && (self.text.ends_with('!') || !word(after)),
             }
         })
     }
@@ -79,20 +80,20 @@ impl Ban {
 mod tests {
     use super::*;
 
-    fn finds(text: &str) -> Vec<String> {
+    fn findings_for(text: &str) -> Vec<String> {
         check_file(&SourceFile::new("a.rs", text)).iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn promises_are_found() {
-        assert_eq!(finds("// TODO later\n"), [format!("a.rs:1: says `TODO`; {GAP}")]);
-        assert_eq!(finds("\n    todo!()\n").len(), 1);
-        assert_eq!(finds("mktemp a.XXXXXX; TODOS\n"), Vec::<String>::new());
-        assert_eq!(finds("#[ignore = \"slow\"]\n").len(), 1);
+    fn unfinished_work_markers_are_reported() {
+        assert_eq!(findings_for("// TODO later\n"), [format!("a.rs:1: says `TODO`; {UNFINISHED_REMEDY}")]);
+        assert_eq!(findings_for("\n    todo!()\n").len(), 1);
+        assert_eq!(findings_for("mktemp a.XXXXXX; TODOS\n"), Vec::<String>::new());
+        assert_eq!(findings_for("#[ignore = \"slow\"]\n").len(), 1);
     }
 
     #[test]
-    fn addresses_of_registries_are_found() {
-        assert_eq!(finds("  \"resolved\": \"https://somewhere/x.tgz\",\n").len(), 1);
+    fn registry_urls_are_reported() {
+        assert_eq!(findings_for("  \"resolved\": \"https://somewhere/x.tgz\",\n").len(), 1);
     }
 }

@@ -1,5 +1,5 @@
-//! The Bridge in standalone mode: one agent for each workload, whose files are keys of ConfigMaps. It refuses a file name
-//! that it was not set up with, and an offer that lacks one, but only after it has applied the other files.
+//! The Bridge in standalone mode: one agent per workload, whose files are ConfigMap keys. It rejects an unknown file
+//! name or an offer with a missing file, but only after it has applied the other files.
 
 use model::Attributes;
 use opamp_proto::wire::AgentConfigFile;
@@ -12,11 +12,11 @@ pub fn is_workload(attributes: &Attributes) -> bool {
     attributes.get(MODE).is_some_and(|value| value.text_is("standalone"))
 }
 
-/// The files that give `wanted` to a workload which has the `reported` ones. A workload with one file gets all of `wanted`
-/// merged into that. `None` if `wanted` configures nothing, since a ConfigMap cannot be taken back.
+/// Maps `wanted` onto the file names that a workload has `reported`. A workload with one file gets all of `wanted`
+/// merged into it. Returns `None` if `wanted` configures nothing, since a ConfigMap cannot be cleared.
 ///
 /// # Errors
-/// The names cannot be matched, or files cannot be merged.
+/// The names cannot be matched, or the files cannot be merged.
 pub fn offer(mut wanted: Files, reported: &Files) -> Result<Option<Files>, String> {
     wanted.retain(|_, file| yaml::parse(&file.body).map_or(true, |root| root.is_some()));
     let Some(unknown) = wanted.keys().find(|name| !reported.contains_key(*name)) else {

@@ -1,4 +1,4 @@
-//! Which agents are Bridges, which revisions suit them, and what they are offered.
+//! Tests for Bridge detection, revision compatibility and offers.
 
 use opamp_proto::wire::{AgentDescription, AnyValue, KeyValue, any_value::Value};
 
@@ -16,7 +16,7 @@ fn wire(all: &[(&str, &str)]) -> Files {
 }
 
 #[test]
-fn a_bridge_is_known_by_its_mode_or_else_by_its_name() {
+fn bridge_is_detected_by_mode_or_service_name() {
     for (pairs, expected) in [
         (&[(MODE, "operator")][..], true),
         (&[("service.name", SERVICE)], true),

@@ -1,4 +1,4 @@
-//! What is said of files, whole lists at a time.
+//! Tests for configuration validation. Most compare the full list of problems.
 
 use super::*;
 
@@ -74,7 +74,7 @@ service:
 }
 
 #[test]
-fn what_is_odd_is_a_warning() {
+fn suspicious_settings_are_warnings() {
     let text = "\
 receivers: {otlp: null, otlp/b: null}
 connectors: {c1: null, c2: null}
@@ -118,7 +118,7 @@ fn files_are_read_together_as_agents_merge_them() {
 }
 
 #[test]
-fn what_only_the_agent_can_resolve_is_not_judged() {
+fn provider_references_are_not_validated() {
     let text = "\
 receivers: ${file:receivers.yaml}
 exporters: {debug: null}
@@ -128,7 +128,7 @@ service: {pipelines: {traces: {receivers: [otlp], exporters: [\"${env:EXPORTER}\
 }
 
 #[test]
-fn syntax_is_checked_in_every_file_and_nothing_else_is_said_then() {
+fn syntax_errors_in_any_file_suppress_other_checks() {
     let broken = "a: 1\na: 2\n";
     assert_eq!(
         check_all(&[("a.yaml", broken), ("b.json", "{\"a\": }"), ("c.yaml", "a: 1\n---\nb: 2\n")]),
@@ -143,13 +143,13 @@ fn syntax_is_checked_in_every_file_and_nothing_else_is_said_then() {
 }
 
 #[test]
-fn problems_are_told_up_to_a_limit() {
+fn problems_are_capped() {
     let keys: String = (0..1000).map(|number| format!("k{number}: 1\n")).collect();
     assert_eq!(check_all(&[("", &(keys + "service: {pipelines: {}}"))]).len(), MAX_PROBLEMS);
 }
 
 #[test]
-fn files_that_break_a_rule_make_a_problem_that_names_the_file() {
+fn invalid_files_error_becomes_a_problem_naming_the_file() {
     let error = ConfigFiles::try_new([ConfigFile::new("../a", None, "")]).unwrap_err();
     let Problem { file, line, severity, message, .. } = Problem::from(&error);
     assert_eq!((file.as_str(), line, severity), ("../a", 0, Severity::Error));

@@ -1,6 +1,6 @@
 //! Likely mistakes that parse: misspelt sections and `${…}` providers, and `${file:…}` for a file of the same configuration.
 
-use model::document::tree::{Entry, Node, Place};
+use model::document::tree::{Entry, Node, Position};
 
 use crate::ConfigFile;
 
@@ -32,13 +32,13 @@ fn distance(a: &[u8], b: &[u8]) -> usize {
 }
 
 /// Misspelt sections in a configuration without pipelines, which may be an overlay or another agent's.
-pub(super) fn sections(root: &Node) -> Vec<(Place, String)> {
+pub(super) fn sections(root: &Node) -> Vec<(Position, String)> {
     let find = |node: &Node, words: &[&str]| {
-        let remark = |entry: &Entry| {
+        let warning = |entry: &Entry| {
             let word = misspelling(entry.key.split("::").next()?, words)?;
-            Some((entry.place, format!("unknown Collector section {:?}; did you mean {word}?", entry.key)))
+            Some((entry.position, format!("unknown Collector section {:?}; did you mean {word}?", entry.key)))
         };
-        node.entries().iter().filter(|entry| !entry.value.entries().is_empty()).filter_map(remark).collect()
+        node.entries().iter().filter(|entry| !entry.value.entries().is_empty()).filter_map(warning).collect()
     };
     let mut all: Vec<_> = find(root, &SECTIONS);
     all.extend(root.get("service").into_iter().flat_map(|service| find(service, &["pipelines"])));
@@ -48,8 +48,8 @@ pub(super) fn sections(root: &Node) -> Vec<(Place, String)> {
     all
 }
 
-/// References in the file with this number that will not do what they seem to.
-pub(super) fn references(files: &[&ConfigFile], number: usize) -> Vec<(Place, String)> {
+/// Returns warnings for misleading `${…}` references in the file with this index.
+pub(super) fn references(files: &[&ConfigFile], number: usize) -> Vec<(Position, String)> {
     let mut all = Vec::new();
     let lines = (1..).zip(files[number].body.lines()).filter(|(_, text)| !text.trim_start().starts_with('#'));
     for (line, text) in lines {
@@ -59,7 +59,7 @@ pub(super) fn references(files: &[&ConfigFile], number: usize) -> Vec<(Place, St
             let end = rest.bytes().take(512).position(|byte| byte == b'}').filter(|_| !is_escaped);
             let Some(message) = end.and_then(|end| reference(&rest[..end], files)) else { continue };
             let column = u32::try_from(text[..at].chars().count() + 1).unwrap_or(0);
-            all.push((Place { file: u16::try_from(number).unwrap_or(u16::MAX), line, column }, message));
+            all.push((Position { file: u16::try_from(number).unwrap_or(u16::MAX), line, column }, message));
             if all.len() >= super::MAX_PROBLEMS {
                 return all;
             }
@@ -68,7 +68,7 @@ pub(super) fn references(files: &[&ConfigFile], number: usize) -> Vec<(Place, St
     all
 }
 
-/// The remark about `${inner}`. It does not repeat the key, which may be a secret's value written by mistake.
+/// Returns a warning for `${inner}`. It omits the key, which may be a secret value written by mistake.
 fn reference(inner: &str, files: &[&ConfigFile]) -> Option<String> {
     // `${NAME:-default}` names a variable.
     let (scheme, key) = inner.split_once(':').filter(|(_, key)| !key.starts_with('-'))?;

@@ -1,35 +1,35 @@
-//! The difference of two texts by lines: what both begin and end with is the same, and `similar` compares the rest.
+//! Line diff of two texts, using `similar` for what lies between the common prefix and suffix.
 
 use similar::{Algorithm, DiffOp, capture_diff_slices};
 
 use super::{Line, LineKind};
 
-/// More lines than these, of both sides together, are not compared: all of one side go and all of the other come. The
-/// longest comparison grows faster than its lines, and nobody reads so many.
+/// Maximum number of differing lines, on both sides together, that are compared. Larger ranges are shown as one
+/// replacement, since the worst case is superlinear and such diffs are unreadable anyway.
 const MAX_COMPARED: usize = 20_000;
 
-/// Every line of both texts. They are compared as they are and shown as `shown` has them, with secrets masked.
-pub(super) fn lines((old, new): (&str, &str), shown: (&str, &str)) -> Vec<Line> {
+/// Returns every line of both texts. The originals are compared, and the `masked` versions are shown.
+pub(super) fn lines((old, new): (&str, &str), masked: (&str, &str)) -> Vec<Line> {
     let (old_lines, new_lines) = (split(old), split(new));
-    let (old_shown, new_shown) = (split(shown.0), split(shown.1));
+    let (old_masked, new_masked) = (split(masked.0), split(masked.1));
     let mut lines = Vec::with_capacity(new_lines.len());
-    let mut push = |kind, shown: &[&str], index: usize| {
-        let text = shown.get(index).copied().unwrap_or_default();
+    let mut push = |kind, masked: &[&str], index: usize| {
+        let text = masked.get(index).copied().unwrap_or_default();
         lines.push(Line { kind, text: text.strip_suffix('\n').unwrap_or(text).to_owned() });
     };
     for op in operations(&old_lines, &new_lines) {
         if let DiffOp::Equal { old_index, new_index, len } = op {
             for step in 0..len {
                 let (old, new) = (old_index + step, new_index + step);
-                push(LineKind::Same { old: number(old), new: number(new) }, &new_shown, new);
+                push(LineKind::Same { old: number(old), new: number(new) }, &new_masked, new);
             }
             continue;
         }
         for old in op.old_range() {
-            push(LineKind::Removed { old: number(old) }, &old_shown, old);
+            push(LineKind::Removed { old: number(old) }, &old_masked, old);
         }
         for new in op.new_range() {
-            push(LineKind::Added { new: number(new) }, &new_shown, new);
+            push(LineKind::Added { new: number(new) }, &new_masked, new);
         }
     }
     lines
@@ -52,7 +52,7 @@ fn operations(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
     ]
 }
 
-/// Lines with their ends, so that a last line without one differs from one with it.
+/// Splits into lines with their terminators, so that a missing final newline counts as a difference.
 fn split(text: &str) -> Vec<&str> {
     text.split_inclusive('\n').collect()
 }

@@ -1,4 +1,4 @@
-//! What a difference means to a Collector: components and pipelines that came, went or changed.
+//! Semantic diff of Collector configurations: added, removed and changed components and pipelines.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use super::super::files::ConfigFiles;
 use super::super::show::{masked, path_text};
 use super::{Change, ComponentChange};
 
-/// More changes than these are not told.
+/// Maximum number of changes reported.
 pub const MAX_CHANGES: usize = 500;
-/// The most places that are told of one component.
+/// Maximum number of differences listed per component.
 const MAX_DETAILS: usize = 6;
 
 pub(super) fn changes(from: &ConfigFiles, to: &ConfigFiles) -> Vec<ComponentChange> {
@@ -30,13 +30,13 @@ pub(super) fn changes(from: &ConfigFiles, to: &ConfigFiles) -> Vec<ComponentChan
     of_collector(&from, &to)
 }
 
-/// What changes in each resource of a Bridge. One that a revision no longer names is kept as it is.
+/// Returns the changes in each Bridge resource. A resource that the new revision omits is left unchanged.
 fn of_resources(from: &BTreeMap<&str, Arc<Node>>, to: &BTreeMap<&str, Arc<Node>>) -> Vec<ComponentChange> {
     let mut changes = Changes(Vec::new());
     for (name, new) in to {
         let old = from.get(name).filter(|old| !resource::is_deletion(old));
         match old {
-            _ if from.get(name).is_some_and(|old| old.same(new)) => {}
+            _ if from.get(name).is_some_and(|old| old.is_equivalent(new)) => {}
             _ if resource::is_deletion(new) => {
                 changes.push(Area::Other, name, Change::Removed, String::new())
             }
@@ -48,9 +48,9 @@ fn of_resources(from: &BTreeMap<&str, Arc<Node>>, to: &BTreeMap<&str, Arc<Node>>
                     None => root.clone(),
                 });
                 let mut details = Vec::new();
-                places(&mut Vec::new(), 0, &old, &new, &mut details);
+                collect_differences(&mut Vec::new(), 0, &old, &new, &mut details);
                 if !details.is_empty() {
-                    changes.push(Area::Other, name, Change::Changed, told(details));
+                    changes.push(Area::Other, name, Change::Changed, join_details(details));
                 }
                 for one in configs.iter().flat_map(|(old, new)| of_collector(old, new)) {
                     changes.push(one.area, &format!("{name}: {}", one.name), one.change, one.detail);
@@ -79,7 +79,7 @@ fn of_collector(from: &Arc<Node>, to: &Arc<Node>) -> Vec<ComponentChange> {
     changes.0
 }
 
-/// All files as one document; `None` when one of them cannot be read.
+/// Merges all files into one document. Returns `None` if one cannot be parsed.
 fn root(files: &ConfigFiles) -> Option<Arc<Node>> {
     let mut budget = Budget::default();
     let roots: Result<Vec<_>, _> = files
@@ -99,30 +99,36 @@ impl Changes {
         }
     }
 
-    /// Compares the entries of two maps. `above` is the path to them.
+    /// Compares the entries of two maps. `parent` is the path to them.
     fn of_entries(
         &mut self,
         area: Area,
-        above: &[&str],
+        parent: &[&str],
         old: &[Entry],
         new: &[Entry],
         skip: impl Fn(&str) -> bool,
     ) {
-        self.pair(area, old, new, skip, |key, old, new| {
-            let mut path = above.to_vec();
+        self.compare_maps(area, old, new, skip, |key, old, new| {
+            let mut path = parent.to_vec();
             path.push(key);
             let mut details = Vec::new();
-            places(&mut path, above.len() + 1, old, new, &mut details);
-            told(details)
+            collect_differences(&mut path, parent.len() + 1, old, new, &mut details);
+            join_details(details)
         });
     }
 
     fn of_pipelines(&mut self, old: &[Entry], new: &[Entry]) {
-        self.pair(Area::Pipeline, old, new, |_| false, |_, old, new| told(pipeline(old, new)));
+        self.compare_maps(
+            Area::Pipeline,
+            old,
+            new,
+            |_| false,
+            |_, old, new| join_details(pipeline(old, new)),
+        );
     }
 
-    /// Walks two maps: what went and changed in the old one's order, then what came in the new one's.
-    fn pair(
+    /// Compares two maps: removals and changes in the old map's order, then additions in the new one's.
+    fn compare_maps(
         &mut self,
         area: Area,
         old: &[Entry],
@@ -134,7 +140,7 @@ impl Changes {
         for Entry { key, value, .. } in old.iter().filter(|entry| !skip(&entry.key)) {
             match new_index.get(key.as_str()) {
                 None => self.push(area, key, Change::Removed, String::new()),
-                Some(other) if value.same(&other.value) => {}
+                Some(other) if value.is_equivalent(&other.value) => {}
                 Some(other) => self.push(area, key, Change::Changed, detail(key, value, &other.value)),
             }
         }
@@ -146,14 +152,20 @@ impl Changes {
     }
 }
 
-/// The places below a component that differ. `own` is the length of the path to the component itself.
-fn places<'a>(path: &mut Vec<&'a str>, own: usize, old: &'a Node, new: &'a Node, details: &mut Vec<String>) {
-    if details.len() > MAX_DETAILS || old.same(new) {
+/// Collects the paths below a component that differ. `base_len` is the length of the path to the component.
+fn collect_differences<'a>(
+    path: &mut Vec<&'a str>,
+    base_len: usize,
+    old: &'a Node,
+    new: &'a Node,
+    details: &mut Vec<String>,
+) {
+    if details.len() > MAX_DETAILS || old.is_equivalent(new) {
         return;
     }
     let both_maps = matches!((&old.value, &new.value), (Value::Map(_), Value::Map(_)));
     if !both_maps {
-        let at = path_text(&path[own..]);
+        let at = path_text(&path[base_len..]);
         let at = if at.is_empty() { at } else { format!("{at}: ") };
         details.push(format!("{at}{} → {}", masked(path, old), masked(path, new)));
         return;
@@ -162,19 +174,19 @@ fn places<'a>(path: &mut Vec<&'a str>, own: usize, old: &'a Node, new: &'a Node,
     for entry in old.entries() {
         path.push(&entry.key);
         match new_index.get(entry.key.as_str()) {
-            Some(other) => places(path, own, &entry.value, &other.value, details),
-            None => details.push(format!("{} removed", path_text(&path[own..]))),
+            Some(other) => collect_differences(path, base_len, &entry.value, &other.value, details),
+            None => details.push(format!("{} removed", path_text(&path[base_len..]))),
         }
         path.pop();
     }
     for entry in new.entries().iter().filter(|entry| !old_index.contains_key(entry.key.as_str())) {
         path.push(&entry.key);
-        details.push(format!("{} added", path_text(&path[own..])));
+        details.push(format!("{} added", path_text(&path[base_len..])));
         path.pop();
     }
 }
 
-/// What differs in a pipeline: `receivers +otlp -jaeger`.
+/// Describes the changes in a pipeline, such as `receivers +otlp -jaeger`.
 fn pipeline(old: &Node, new: &Node) -> Vec<String> {
     let mut details = Vec::new();
     for area in [Area::Receiver, Area::Processor, Area::Exporter] {
@@ -184,13 +196,13 @@ fn pipeline(old: &Node, new: &Node) -> Vec<String> {
             list.iter().map(|item| masked(&[section], item)).collect()
         };
         let (old, new) = (ids(old), ids(new));
-        let (had, has): (std::collections::HashSet<_>, std::collections::HashSet<_>) =
+        let (old_ids, new_ids): (std::collections::HashSet<_>, std::collections::HashSet<_>) =
             (old.iter().collect(), new.iter().collect());
-        let went = old.iter().filter(|id| !has.contains(id)).map(|id| format!(" -{id}"));
-        let came = new.iter().filter(|id| !had.contains(id)).map(|id| format!(" +{id}"));
-        let moved: String = went.chain(came).take(MAX_DETAILS).collect();
-        if !moved.is_empty() {
-            details.push(format!("{section}{moved}"));
+        let removed = old.iter().filter(|id| !new_ids.contains(id)).map(|id| format!(" -{id}"));
+        let added = new.iter().filter(|id| !old_ids.contains(id)).map(|id| format!(" +{id}"));
+        let summary: String = removed.chain(added).take(MAX_DETAILS).collect();
+        if !summary.is_empty() {
+            details.push(format!("{section}{summary}"));
         } else if old != new {
             details.push(format!("{section} reordered"));
         }
@@ -198,7 +210,7 @@ fn pipeline(old: &Node, new: &Node) -> Vec<String> {
     details
 }
 
-fn told(mut details: Vec<String>) -> String {
+fn join_details(mut details: Vec<String>) -> String {
     let more = details.len() > MAX_DETAILS;
     details.truncate(MAX_DETAILS);
     let text = details.join("; ");

@@ -1,4 +1,4 @@
-//! Differences, whole lists at a time.
+//! Tests for line and semantic diffs.
 
 use proptest::prelude::*;
 
@@ -31,14 +31,14 @@ fn changes(from: &str, to: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_line_of_both_sides_is_there_with_its_numbers() {
+fn diff_lists_every_line_with_its_numbers() {
     assert_eq!(lines("a\nb\nc\n", "a\nx\nc\nd"), [" 1 1 a", "- 2 b", "+ 2 x", " 3 3 c", "+ 4 d"]);
     assert_eq!(lines("a\n", "a"), ["- 1 a", "+ 1 a"]);
     assert_eq!(lines("a\n", "a\n"), [""; 0]);
 }
 
 #[test]
-fn s18_secrets_are_masked_in_lines_and_that_they_changed_is_seen() {
+fn s18_secrets_are_masked_but_still_shown_as_changed() {
     assert_eq!(
         lines("a: 1\ntoken: abc\n", "a: 1\ntoken: def\n"),
         [" 1 1 a: 1", "- 2 token: <redacted>", "+ 2 token: <redacted>"]
@@ -46,7 +46,7 @@ fn s18_secrets_are_masked_in_lines_and_that_they_changed_is_seen() {
 }
 
 #[test]
-fn what_is_too_long_to_compare_keeps_its_start_and_its_end() {
+fn oversized_diff_keeps_common_prefix_and_suffix() {
     let text =
         |word: &str| format!("a\n{}z\n", (0..10_001).map(|n| format!("{word}{n}\n")).collect::<String>());
     let all = lines(&text("x"), &text("y"));
@@ -56,7 +56,7 @@ fn what_is_too_long_to_compare_keeps_its_start_and_its_end() {
 }
 
 #[test]
-fn files_come_go_and_change_by_name() {
+fn files_are_added_removed_and_changed_by_name() {
     let from = files(&[("a", "1\n"), ("b", "1\n"), ("c", "1\n")]);
     let to = files(&[("b", "1\n"), ("c", "2\n"), ("d", "1\n")]);
     let names: Vec<_> =
@@ -78,7 +78,7 @@ service:
 ";
 
 #[test]
-fn a_collectors_change_is_told_by_components_and_pipelines() {
+fn collector_changes_are_listed_by_component_and_pipeline() {
     let to = "\
 receivers: {otlp: {protocols: {grpc: {endpoint: '0.0.0.0:4317'}, http: {}}}}
 processors: {batch: {timeout: '1s'}}
@@ -110,7 +110,7 @@ x: 1
 }
 
 #[test]
-fn what_is_no_collectors_configuration_has_no_meaning_here() {
+fn non_collector_configs_have_no_semantic_changes() {
     assert_eq!(changes("a: 1\n", "a: 2\n"), [""; 0]);
     assert_eq!(changes(FROM, "a: [\n"), [""; 0]);
     assert_eq!(changes(FROM, FROM), [""; 0]);
@@ -124,7 +124,7 @@ fn a_change_of_layout_changes_lines_and_no_component() {
 }
 
 #[test]
-fn hostile_texts_come_to_an_end_and_lists_stay_short() {
+fn pathological_inputs_terminate_with_bounded_output() {
     let text = |lines: u32, start: u32, step: u32| -> String {
         (0..lines).map(|n| format!("{}\n", (n * step + start) % 7919)).collect()
     };
@@ -145,13 +145,13 @@ fn hostile_texts_come_to_an_end_and_lists_stay_short() {
     let fields = |value: u32| -> String { (0..5000).map(|n| format!("a{n}: {value},")).collect() };
     let config =
         |value: u32| format!("receivers: {{a: {{{}}}}}\nservice: {{pipelines: {{}}}}\n", fields(value));
-    let told = changes(&config(0), &config(1));
-    assert!(told[0].ends_with("; and more") && told[0].len() < 200, "{told:?}");
+    let found = changes(&config(0), &config(1));
+    assert!(found[0].ends_with("; and more") && found[0].len() < 200, "{found:?}");
 }
 
 proptest! {
     #[test]
-    fn the_lines_of_a_difference_are_those_of_both_sides(from in "([abc]?\n){0,12}", to in "([abc]?\n){0,12}") {
+    fn diff_lines_reconstruct_both_sides(from in "([abc]?\n){0,12}", to in "([abc]?\n){0,12}") {
         let difference = diff(&files(&[("a", &from)]), &files(&[("a", &to)]));
         prop_assert_eq!(difference.files.is_empty(), from == to);
         let lines = difference.files.into_iter().flat_map(|file| file.lines);

@@ -7,16 +7,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use model::document::tree::{Meaning, Node, Value};
+use model::document::tree::{Node, ResolvedScalar, Value};
 
 use super::super::collector::{has_defaults, is_template};
 use super::scalar::{equivalent, may_be_zero};
-use super::{Drift, MAX_DRIFTS, agrees, has_secret_reference, is_escape, is_mask};
+use super::{Drift, MAX_DRIFTS, has_secret_reference, is_escape, is_mask, nodes_match};
 
 /// The path segment of a list item.
 const ITEM: &str = "[]";
 
-/// Maps whose keys and values are the user's own.
+/// Maps with user-defined keys and values.
 const DATA_MAPS: &[&str] = &[
     "attributes",
     "const_labels",
@@ -28,7 +28,7 @@ const DATA_MAPS: &[&str] = &[
     "response_headers",
 ];
 
-/// Last words of keys that hold free text.
+/// Key suffixes that indicate free text.
 const DATA_KEYS: &[&str] = &[
     ITEM,
     "attribute",
@@ -87,7 +87,7 @@ const OMITTED_WHEN_ZERO: &[&str] = &[
     "wait_for_ready",
 ];
 
-/// The differences. `is_raw`: the report is the configuration as written, from which nothing is omitted.
+/// Returns the differences. `is_raw` means that the report is the configuration as written, with nothing omitted.
 pub(super) fn compare(offered: &Node, reported: Option<&Node>, is_raw: bool) -> Vec<Drift> {
     let has_defaults = !is_raw && reported.is_some_and(has_defaults);
     let mut walk = Walk { drifts: Vec::new(), is_raw, has_defaults };
@@ -114,7 +114,7 @@ impl Walk {
                 if (is_map(offered) || is_map(reported)) && is_keyed(offered) && is_keyed(reported) =>
             {
                 // A component whose fields are all unexported.
-                let is_opaque = !self.is_raw && is_component(path) && reported.is_nothing();
+                let is_opaque = !self.is_raw && is_component(path) && reported.is_null_or_empty();
                 return !is_opaque && self.maps(path, offered, Some(reported));
             }
             Some(reported) => !self.values_match(path, offered, reported),
@@ -174,36 +174,38 @@ impl Walk {
     fn values_match(&mut self, path: &[&str], offered: &Node, reported: &Node) -> bool {
         match (&offered.value, &reported.value) {
             // Null selects the defaults, and a pipeline has none.
-            _ if is_null(offered) => !matches!(path, ["service", "pipelines", ..]) || reported.is_nothing(),
-            (Value::Scalar(given), Value::Scalar(runs)) => {
-                given.same(runs)
-                    || is_mask(&runs.text)
-                    || is_escape(&given.text, &runs.text)
-                    || has_secret_reference(offered)
-                    || equivalent(last(path), is_data(path), given, runs)
+            _ if is_null(offered) => {
+                !matches!(path, ["service", "pipelines", ..]) || reported.is_null_or_empty()
             }
-            (Value::Scalar(given), _) if is_template(&given.text) => true,
+            (Value::Scalar(expected), Value::Scalar(actual)) => {
+                expected.is_equivalent(actual)
+                    || is_mask(&actual.text)
+                    || is_escape(&expected.text, &actual.text)
+                    || has_secret_reference(offered)
+                    || equivalent(last(path), is_data(path), expected, actual)
+            }
+            (Value::Scalar(expected), _) if is_template(&expected.text) => true,
             (Value::List(_), Value::List(_)) if path == ["service", "extensions"] => {
-                agrees(path, offered, reported)
+                nodes_match(path, offered, reported)
             }
             // A supervisor adds readers and processors of its own after these.
-            (Value::List(given), Value::List(runs))
+            (Value::List(expected), Value::List(actual))
                 if matches!(path, ["service", "telemetry", _, "readers" | "processors"]) =>
             {
-                self.lists_match(path, given, runs.get(..given.len()).unwrap_or(runs))
+                self.lists_match(path, expected, actual.get(..expected.len()).unwrap_or(actual))
             }
-            (Value::List(given), Value::List(runs)) => self.lists_match(path, given, runs),
+            (Value::List(expected), Value::List(actual)) => self.lists_match(path, expected, actual),
             // A string in a list field is split at commas.
-            (Value::Scalar(given), Value::List(runs)) => {
+            (Value::Scalar(expected), Value::List(actual)) => {
                 let texts: Option<Vec<_>> =
-                    runs.iter().map(|it| it.text().filter(|it| !is_mask(it))).collect();
-                texts.is_none_or(|texts| texts.join(",") == given.text.replace("$$", "$"))
+                    actual.iter().map(|it| it.text().filter(|it| !is_mask(it))).collect();
+                texts.is_none_or(|texts| texts.join(",") == expected.text.replace("$$", "$"))
             }
-            (Value::Scalar(given), Value::Map(_)) => {
+            (Value::Scalar(expected), Value::Map(_)) => {
                 // Of a log field such as `attributes.a.b`, the keys after the first are reported.
                 let field = reported.get("field").map_or(reported, Arc::as_ref);
                 let keys = field.at(&["fieldinterface", "keys"]).map_or(&[][..], Node::items);
-                keys.iter().take(16).filter_map(|key| key.text()).all(|key| given.text.contains(key))
+                keys.iter().take(16).filter_map(|key| key.text()).all(|key| expected.text.contains(key))
             }
             // A custom unmarshaler changed the shape.
             _ => true,
@@ -222,7 +224,10 @@ impl Walk {
         }
         let path = [path, &[ITEM]].concat();
         offered.len() == items.len()
-            && offered.iter().zip(items).all(|(given, runs)| !self.differs(&path, given, Some(runs)))
+            && offered
+                .iter()
+                .zip(items)
+                .all(|(expected, actual)| !self.differs(&path, expected, Some(actual)))
     }
 }
 
@@ -263,11 +268,11 @@ fn is_disabled(section: &Node) -> bool {
 }
 
 fn is_false(node: &Node) -> bool {
-    matches!(&node.value, Value::Scalar(scalar) if scalar.meaning() == Meaning::Bool(false))
+    matches!(&node.value, Value::Scalar(scalar) if scalar.resolve() == ResolvedScalar::Bool(false))
 }
 
 fn is_null(node: &Node) -> bool {
-    node.text().is_some() && node.is_nothing()
+    node.text().is_some() && node.is_null_or_empty()
 }
 
 fn is_component(path: &[&str]) -> bool {

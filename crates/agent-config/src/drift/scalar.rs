@@ -1,45 +1,46 @@
 //! Whether a value that a Collector reports is another spelling of the offered one. The field's Go type is unknown, so
 //! every decoding that could lead from one to the other counts.
 
-use model::document::tree::{Meaning, Scalar};
+use model::document::tree::{ResolvedScalar, Scalar};
 
 /// Whether decoding `offered` into the field `key` and encoding it again can give `reported`.
 /// `is_data`: the field holds free text, so that case matters.
 pub(super) fn equivalent(key: &str, is_data: bool, offered: &Scalar, reported: &Scalar) -> bool {
-    let (given, runs) = (offered.text.as_str(), reported.text.as_str());
-    if given == runs {
+    let (expected, actual) = (offered.text.as_str(), reported.text.as_str());
+    if expected == actual {
         return true;
     }
-    if let Some((prefix, suffix)) = around_references(given) {
-        let is_typed = !matches!(reported.meaning(), Meaning::Text(_)) || nanoseconds(runs).is_some();
+    if let Some((prefix, suffix)) = around_references(expected) {
+        let is_typed =
+            !matches!(reported.resolve(), ResolvedScalar::Text(_)) || nanoseconds(actual).is_some();
         let fits =
-            runs.contains(&prefix) && runs.trim_end_matches('/').ends_with(suffix.trim_end_matches('/'));
+            actual.contains(&prefix) && actual.trim_end_matches('/').ends_with(suffix.trim_end_matches('/'));
         return is_typed || fits;
     }
-    let is_word = given.chars().all(|c| c.is_ascii_alphabetic() || "_- ".contains(c));
-    match (offered.meaning(), reported.meaning()) {
+    let is_word = expected.chars().all(|c| c.is_ascii_alphabetic() || "_- ".contains(c));
+    match (offered.resolve(), reported.resolve()) {
         // A float32 field rounds.
-        (Meaning::Float(a), Meaning::Float(b)) => a as f32 == b as f32,
-        (Meaning::Int(a), Meaning::Int(b)) => a == b,
+        (ResolvedScalar::Float(a), ResolvedScalar::Float(b)) => a as f32 == b as f32,
+        (ResolvedScalar::Int(a), ResolvedScalar::Int(b)) => a == b,
         // An enum without a text encoding is reported as its ordinal.
-        (Meaning::Text(_), Meaning::Int(_)) if is_word && key != "value" => true,
-        (Meaning::Int(nanos), _) if nanoseconds(runs) == Some(nanos as f64) => true,
+        (ResolvedScalar::Text(_), ResolvedScalar::Int(_)) if is_word && key != "value" => true,
+        (ResolvedScalar::Int(nanos), _) if nanoseconds(actual) == Some(nanos as f64) => true,
         _ => {
-            (is_word && !is_data && given.eq_ignore_ascii_case(runs))
-                || same_quantity(given, runs)
-                || is_normalized(key, given, runs)
-                || (!offered.is_text && is_timestamp_of(given, runs))
+            (is_word && !is_data && expected.eq_ignore_ascii_case(actual))
+                || same_quantity(expected, actual)
+                || is_normalized(key, expected, actual)
+                || (!offered.is_text && is_timestamp_of(expected, actual))
         }
     }
 }
 
 /// Whether this may decode to Go's zero value, which `omitempty` leaves out of the report.
 pub(super) fn may_be_zero(key: &str, offered: &Scalar) -> bool {
-    match offered.meaning() {
-        Meaning::Null | Meaning::Bool(false) | Meaning::Int(0) => true,
-        Meaning::Bool(true) | Meaning::Int(_) => false,
-        Meaning::Float(number) => number == 0.0,
-        Meaning::Text(text) => {
+    match offered.resolve() {
+        ResolvedScalar::Null | ResolvedScalar::Bool(false) | ResolvedScalar::Int(0) => true,
+        ResolvedScalar::Bool(true) | ResolvedScalar::Int(_) => false,
+        ResolvedScalar::Float(number) => number == 0.0,
+        ResolvedScalar::Text(text) => {
             text.is_empty()
                 || text.contains("${")
                 || nanoseconds(text) == Some(0.0)
@@ -57,13 +58,13 @@ fn around_references(text: &str) -> Option<(String, String)> {
 }
 
 /// What unmarshalers rewrite: aliases, a default in place of zero, a missing scheme or slash.
-fn is_normalized(key: &str, given: &str, runs: &str) -> bool {
+fn is_normalized(key: &str, expected: &str, actual: &str) -> bool {
     match key {
-        "level" => given.eq_ignore_ascii_case("warning") && runs == "warn",
-        "flush_interval" => nanoseconds(given) == Some(0.0) && runs == "1s",
-        _ if key.ends_with("url_path") => given.trim_matches('/') == runs.trim_matches('/'),
+        "level" => expected.eq_ignore_ascii_case("warning") && actual == "warn",
+        "flush_interval" => nanoseconds(expected) == Some(0.0) && actual == "1s",
+        _ if key.ends_with("url_path") => expected.trim_matches('/') == actual.trim_matches('/'),
         _ if key.ends_with("endpoint") || key.ends_with("url") => {
-            let added = runs.trim_end_matches('/').strip_suffix(given.trim_end_matches('/'));
+            let added = actual.trim_end_matches('/').strip_suffix(expected.trim_end_matches('/'));
             matches!(added, Some("" | "http://" | "https://"))
         }
         _ => false,
@@ -71,20 +72,21 @@ fn is_normalized(key: &str, given: &str, runs: &str) -> bool {
 }
 
 /// An unquoted date or time is reported in RFC 3339 form.
-fn is_timestamp_of(given: &str, runs: &str) -> bool {
-    let given = given.replace([' ', 't'], "T");
-    given.starts_with(|c: char| c.is_ascii_digit())
-        && given.get(4..5) == Some("-")
-        && matches!(runs.strip_prefix(&given), Some("" | "Z" | "T00:00:00Z"))
+fn is_timestamp_of(expected: &str, actual: &str) -> bool {
+    let expected = expected.replace([' ', 't'], "T");
+    expected.starts_with(|c: char| c.is_ascii_digit())
+        && expected.get(4..5) == Some("-")
+        && matches!(actual.strip_prefix(&expected), Some("" | "Z" | "T00:00:00Z"))
 }
 
-fn same_quantity(given: &str, runs: &str) -> bool {
+fn same_quantity(expected: &str, actual: &str) -> bool {
     let same = |a: Option<f64>, b: Option<f64>| a.zip(b).is_some_and(|(a, b)| (a - b).abs() < 1.0);
     let has_unit = |text: &str| text.ends_with(char::is_alphabetic);
     // Prometheus reads MB as MiB and reports the unit; the log receivers read it as 10^6 and report bytes.
-    let kilo = if has_unit(runs) { 1024.0 } else { 1000.0 };
-    (has_unit(given) || has_unit(runs))
-        && (same(nanoseconds(given), nanoseconds(runs)) || same(bytes(given, kilo), bytes(runs, kilo)))
+    let kilo = if has_unit(actual) { 1024.0 } else { 1000.0 };
+    (has_unit(expected) || has_unit(actual))
+        && (same(nanoseconds(expected), nanoseconds(actual))
+            || same(bytes(expected, kilo), bytes(actual, kilo)))
 }
 
 /// A Go or Prometheus duration.

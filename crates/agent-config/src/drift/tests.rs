@@ -1,4 +1,4 @@
-//! Drift, whole lists at a time.
+//! Tests for drift detection.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -18,29 +18,29 @@ fn effective(list: &[(&str, &str)]) -> AgentConfigMap {
     AgentConfigMap { config_map }
 }
 
-fn files(given: &[(&str, &str)], runs: &[(&str, &str)]) -> Option<Vec<String>> {
-    let drifts = drift(&offered(given), &effective(runs))?.into_iter();
-    let told = drifts.map(|Drift { path, offered, effective }| {
+fn files(desired: &[(&str, &str)], actual: &[(&str, &str)]) -> Option<Vec<String>> {
+    let drifts = drift(&offered(desired), &effective(actual))?.into_iter();
+    let lines = drifts.map(|Drift { path, offered, effective }| {
         format!("{path}: {offered} | {}", effective.as_deref().unwrap_or("-"))
     });
-    Some(told.collect())
+    Some(lines.collect())
 }
 
-fn check(given: &str, runs: &str, expected: &[&str]) {
-    assert_eq!(files(&[("a.yaml", given)], &[("", runs)]).unwrap(), expected, "{given} | {runs}");
+fn check(desired: &str, actual: &str, expected: &[&str]) {
+    assert_eq!(files(&[("a.yaml", desired)], &[("", actual)]).unwrap(), expected, "{desired} | {actual}");
 }
 
 #[test]
-fn what_the_agent_adds_is_no_drift() {
+fn keys_added_by_the_agent_are_not_drift() {
     check("a: {b: 1}\n", "a: {b: 1, c: 2}\nd: 3\n", &[]);
-    let given = "service: {extensions: [health_check]}\n";
-    check(given, "service: {extensions: [opamp, health_check], telemetry: {}}\n", &[]);
-    check(given, "service: {extensions: [opamp]}\n", &["service.extensions: [health_check] | [opamp]"]);
+    let desired = "service: {extensions: [health_check]}\n";
+    check(desired, "service: {extensions: [opamp, health_check], telemetry: {}}\n", &[]);
+    check(desired, "service: {extensions: [opamp]}\n", &["service.extensions: [health_check] | [opamp]"]);
     check("a: [{b: 1}]\n", "a: [{b: 1, c: 2}]\n", &[]);
 }
 
 #[test]
-fn another_value_and_a_missing_one_are_drift() {
+fn changed_and_missing_values_are_drift() {
     check("a: {b: 1, c: x}\n", "a: {b: 2}\n", &["a.b: 1 | 2", "a.c: x | -"]);
     check("a: [1, 2]\n", "a: [2, 1]\n", &["a: [1, 2] | [2, 1]"]);
     check("a: [1]\n", "a: [1, 2]\n", &["a: [1] | [1, 2]"]);
@@ -49,13 +49,13 @@ fn another_value_and_a_missing_one_are_drift() {
 }
 
 #[test]
-fn values_are_compared_by_what_they_mean() {
+fn values_are_compared_semantically() {
     check("a: 1s\nb: 0x10\nc: 'x'\nd:\ne: 1.0\n", "a: \"1s\"\nb: 16\nc: x\nd: {}\ne: 1\n", &[]);
     check("a: \"16\"\n", "a: 16\n", &["a: \"16\" | 16"]);
 }
 
 #[test]
-fn what_the_agent_masks_or_resolves_itself_is_not_compared() {
+fn masked_and_agent_resolved_values_are_ignored() {
     for mask in [
         "<redacted>",
         "'[REDACTED]'",
@@ -85,27 +85,27 @@ fn s18_drift_shows_no_secret() {
 
 #[test]
 fn files_are_merged_unless_the_agent_reports_them_by_name() {
-    let given = [("a.yaml", "x: 1\ny: 1\n"), ("b.yaml", "x: 2\n")];
-    assert_eq!(files(&given, &[("effective", "{x: 2, y: 1}")]), None, "no format is known");
-    assert_eq!(files(&given, &[("", "{x: 2, y: 1}")]).unwrap(), [""; 0]);
-    assert_eq!(files(&given, &[("", "{x: 1, y: 1}")]).unwrap(), ["x: 2 | 1"]);
-    assert_eq!(files(&given, &[("a.yaml", "{x: 5, y: 1}"), ("b.yaml", "x: 2")]).unwrap(), ["x: 1 | 5"]);
+    let desired = [("a.yaml", "x: 1\ny: 1\n"), ("b.yaml", "x: 2\n")];
+    assert_eq!(files(&desired, &[("effective", "{x: 2, y: 1}")]), None, "no format is known");
+    assert_eq!(files(&desired, &[("", "{x: 2, y: 1}")]).unwrap(), [""; 0]);
+    assert_eq!(files(&desired, &[("", "{x: 1, y: 1}")]).unwrap(), ["x: 2 | 1"]);
+    assert_eq!(files(&desired, &[("a.yaml", "{x: 5, y: 1}"), ("b.yaml", "x: 2")]).unwrap(), ["x: 1 | 5"]);
 }
 
 #[test]
 fn other_files_are_compared_byte_for_byte() {
-    let given = [("a.yaml", "x: 1\n"), ("b.pem", "abc")];
-    assert_eq!(files(&given, &[("a.yaml", "x: 1"), ("b.pem", "abc")]).unwrap(), [""; 0]);
+    let desired = [("a.yaml", "x: 1\n"), ("b.pem", "abc")];
+    assert_eq!(files(&desired, &[("a.yaml", "x: 1"), ("b.pem", "abc")]).unwrap(), [""; 0]);
     assert_eq!(
-        files(&given, &[("a.yaml", "x: 1"), ("b.pem", "abcd")]).unwrap(),
+        files(&desired, &[("a.yaml", "x: 1"), ("b.pem", "abcd")]).unwrap(),
         ["b.pem: 3 bytes | 4 bytes"]
     );
-    assert_eq!(files(&given, &[("a.yaml", "x: 1")]).unwrap(), ["b.pem: 3 bytes | -"]);
-    assert_eq!(files(&given, &[("", "x: 1")]).unwrap(), [""; 0]);
+    assert_eq!(files(&desired, &[("a.yaml", "x: 1")]).unwrap(), ["b.pem: 3 bytes | -"]);
+    assert_eq!(files(&desired, &[("", "x: 1")]).unwrap(), [""; 0]);
 }
 
 #[test]
-fn nothing_is_said_of_what_cannot_be_read() {
+fn unparsable_reports_give_no_result() {
     assert_eq!(files(&[("a.yaml", "x: 1")], &[]), None);
     assert_eq!(files(&[("a.yaml", "x: 1")], &[("", "x: [")]), None);
     let bomb: String = (1..30).map(|n| format!("a{n}: &a{n} [*a{0},*a{0},*a{0},*a{0}]\n", n - 1)).collect();
@@ -113,7 +113,7 @@ fn nothing_is_said_of_what_cannot_be_read() {
 }
 
 #[test]
-fn lists_of_drift_stay_short() {
+fn drift_list_is_capped() {
     let many = |value: u32| (0..20_000).map(|n| format!("k{n}: {value}\n")).collect::<String>();
     assert_eq!(files(&[("", &many(1))], &[("", &many(2))]).unwrap().len(), MAX_DRIFTS);
     let list = |value: u32| {
@@ -125,7 +125,7 @@ fn lists_of_drift_stay_short() {
     assert_eq!(files(&[("", &list(0))], &[("", &list(1))]).unwrap().len(), 1);
 }
 
-/// Pieces of YAML in any order.
+/// Generates random sequences of YAML fragments.
 fn pieces() -> impl Strategy<Value = String> {
     let piece = prop::sample::select(vec![
         "a",
@@ -161,27 +161,27 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn who_runs_what_it_was_given_has_no_drift(text in pieces()) {
+    fn identical_configs_have_no_drift(text in pieces()) {
         let drifts = files(&[("", &text)], &[("", &text)]);
         prop_assert!(drifts.as_ref().is_none_or(Vec::is_empty), "{drifts:?}");
     }
 
     #[test]
-    fn any_two_texts_have_an_answer(given in pieces(), runs in pieces()) {
+    fn arbitrary_inputs_give_a_bounded_result(given in pieces(), runs in pieces()) {
         let drifts = files(&[("", &given)], &[("", &runs)]);
         prop_assert!(drifts.is_none_or(|drifts| drifts.len() <= MAX_DRIFTS));
     }
 }
 
 /// Whether a component with these settings is in sync with this report of it.
-fn in_sync(given: &str, runs: &str) -> bool {
-    let runs = format!("exporters: {{x: {{added: 1, {runs}}}}}");
-    files(&[("", &format!("exporters::x: {{{given}}}"))], &[("", &runs)]).unwrap().is_empty()
+fn in_sync(desired: &str, actual: &str) -> bool {
+    let actual = format!("exporters: {{x: {{added: 1, {actual}}}}}");
+    files(&[("", &format!("exporters::x: {{{desired}}}"))], &[("", &actual)]).unwrap().is_empty()
 }
 
 #[test]
 fn a_collectors_spelling_of_a_value_is_in_sync_and_another_value_is_drift() {
-    for (given, same, changed) in [
+    for (desired, same, changed) in [
         ("timeout: 60s", "timeout: 1m0s", "timeout: 1m1s"),
         ("timeout: 1_000", "timeout: 1µs", "timeout: 1s"),
         ("scrape_interval: 24h", "scrape_interval: 1d", "scrape_interval: 1w"),
@@ -207,14 +207,14 @@ fn a_collectors_spelling_of_a_value_is_in_sync_and_another_value_is_drift() {
         ("to: attributes.x", "to: {fieldinterface: {keys: [x]}}", "to: {fieldinterface: {keys: [y]}}"),
         ("log_statements: [a, b]", "log_statements: [{statements: [a, b]}]", "log_statements: []"),
     ] {
-        assert!(in_sync(given, same), "{given} | {same}");
-        assert!(!in_sync(given, changed), "{given} | {changed}");
+        assert!(in_sync(desired, same), "{desired} | {same}");
+        assert!(!in_sync(desired, changed), "{desired} | {changed}");
     }
 }
 
 #[test]
-fn what_a_collectors_report_cannot_show_is_not_drift() {
-    for (given, runs) in [
+fn settings_missing_from_a_collectors_report_are_not_drift() {
+    for (desired, actual) in [
         ("scrapers: {cpu: , load: {cpu_average: true}}", ""),
         ("sizer: items", "sizer: {}"),
         ("initial_value: keep", "initial_value: 1"),
@@ -222,16 +222,16 @@ fn what_a_collectors_report_cannot_show_is_not_drift() {
         ("password: abc", "password: <secret>"),
         ("policies: [{name: a, timeout: 1s}]", "policies: [{and: {}}]"),
     ] {
-        assert!(in_sync(given, runs), "{given} | {runs}");
+        assert!(in_sync(desired, actual), "{desired} | {actual}");
     }
 }
 
 #[test]
 fn a_bare_protocol_is_drift_only_when_the_collector_reports_it_as_off() {
-    let given = "receivers: {otlp: {protocols: {grpc: }}}\n";
-    check(given, &format!("{given}extensions: {{opamp: }}"), &[]);
-    let encoded = format!("{given}connectors: {{}}\nservice::telemetry::logs::sampling::enabled: true");
-    check(given, &encoded, &["receivers.otlp.protocols.grpc:  | "]);
+    let desired = "receivers: {otlp: {protocols: {grpc: }}}\n";
+    check(desired, &format!("{desired}extensions: {{opamp: }}"), &[]);
+    let encoded = format!("{desired}connectors: {{}}\nservice::telemetry::logs::sampling::enabled: true");
+    check(desired, &encoded, &["receivers.otlp.protocols.grpc:  | "]);
 }
 
 #[test]

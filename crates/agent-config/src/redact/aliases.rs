@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use super::anywhere::name_before;
-use super::flow::{self, Around, Whole};
+use super::flow::{self, Policy, Role};
 use super::{Marks, lines, names};
 
 /// A key under which every value is masked.
@@ -28,13 +28,13 @@ struct Alias<'t> {
     key: &'t str,
 }
 
-/// Runs after the block scanner, whose marks say which aliases stand for a secret.
+/// Must run after the block scanner, whose marks identify the aliases that are used as secrets.
 pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     if !text.contains('&') {
         return;
     }
     let (anchors, aliases) = find(text);
-    let mut masked: HashSet<usize> = marks.places.iter().map(|place| place.start).collect();
+    let mut masked: HashSet<usize> = marks.spans.iter().map(|span| span.start).collect();
     let (mut done, mut budget) = (HashSet::new(), 16 * text.len() + (1 << 20));
     // Aliases refer backwards, so this order also follows those inside an anchored value.
     for alias in aliases.iter().rev() {
@@ -49,21 +49,21 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
         }
         let value = extent(text, &anchors[alias.anchor]);
         let cost = flow::line_end(text, value.end) - value.start;
-        let Some(left) = budget.checked_sub(cost) else {
+        let Some(remaining) = budget.checked_sub(cost) else {
             // No real configuration has so many nested anchors.
             return marks.add(anchors[0].start..text.len());
         };
-        budget = left;
-        // One more space on each line keeps the value below the key.
+        budget = remaining;
+        // Indent each line by one more space to keep the value nested under the key.
         let snippet = format!("{key}: {}", text[value.clone()].replace('\n', "\n "));
         let breaks: Vec<usize> = snippet.match_indices('\n').map(|(at, _)| at).collect();
         let mut found = Marks::new(&snippet);
         lines::scan(&snippet, false, &mut found);
-        for place in found.places {
-            let added = key.len() + 2 + breaks.partition_point(|at| *at < place.start);
-            let start = value.start + place.start - added;
+        for span in found.spans {
+            let added = key.len() + 2 + breaks.partition_point(|at| *at < span.start);
+            let start = value.start + span.start - added;
             masked.insert(start);
-            marks.places.push(start..start + place.len());
+            marks.spans.push(start..start + span.len());
         }
     }
 }
@@ -119,7 +119,7 @@ fn find(text: &str) -> (Vec<Anchor>, Vec<Alias<'_>>) {
     (anchors, aliases)
 }
 
-/// The text of an anchored value.
+/// Returns the span of an anchored value.
 fn extent(text: &str, anchor: &Anchor) -> Range<usize> {
     let mut end = flow::line_end(text, anchor.start);
     let start = end - text[anchor.start..end].trim_ascii_start().len();
@@ -127,7 +127,7 @@ fn extent(text: &str, anchor: &Anchor) -> Range<usize> {
     match text.as_bytes().get(start) {
         Some(b'"' | b'\'') => return start..flow::quoted(text, start).1.min(text.len()),
         Some(b'{' | b'[') => {
-            let (after, _) = flow::scan(text, start, (Whole::Show, Around::Nothing), &mut Marks::new(text));
+            let (after, _) = flow::scan(text, start, (Policy::Show, Role::Plain), &mut Marks::new(text));
             return start..after.min(text.len());
         }
         Some(_) if anchor.in_flow && start < end && !text[start..].starts_with('$') => {

@@ -1,5 +1,5 @@
-//! What gives a secret away wherever it stands, also inside longer texts and broken files: `key=value` and
-//! quoted `"key": "value"` pairs, flags, passwords in URLs and DSNs, tokens, private keys in PEM.
+//! Patterns that reveal a secret in any context, including inside longer text and malformed files: `key=value` and
+//! quoted `"key": "value"` pairs, flags, passwords in URLs and DSNs, tokens, and PEM private keys.
 
 use std::ops::Range;
 
@@ -17,8 +17,8 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     private_keys(text, marks);
 }
 
-/// `key=value`, with or without blanks and quotes, as in TOML, connection strings and queries; and pairs with
-/// a quoted key and a colon, as in JSON inside of a text.
+/// Scans for `key=value`, with optional spaces and quotes, as in TOML, connection strings and queries. Also scans for a
+/// quoted key and a colon, as in embedded JSON.
 fn pairs(text: &str, marks: &mut Marks<'_>) {
     let bytes = text.as_bytes();
     let mut done = 0;
@@ -36,9 +36,9 @@ fn pairs(text: &str, marks: &mut Marks<'_>) {
             let path = &text[at - path.count()..at];
             path.contains("::") && names::is_secret(path)
         };
-        if let Some(place) = header_list(text, name, at + 1) {
-            done = place.end;
-            marks.add(place);
+        if let Some(span) = header_list(text, name, at + 1) {
+            done = span.end;
+            marks.add(span);
         } else if is_pair && (is_query || is_secret_path || names::is_secret(name)) {
             value_after(text, at + 1, marks);
         }
@@ -92,7 +92,7 @@ fn dsns(text: &str, marks: &mut Marks<'_>) {
     }
 }
 
-/// Tokens that a vendor's prefix or the URL path before them gives away.
+/// Scans for tokens identified by a vendor prefix or by the preceding URL path.
 fn tokens(text: &str, marks: &mut Marks<'_>) {
     const PREFIXES: &[&str] = &[
         "eyJ",
@@ -131,7 +131,7 @@ fn is_token_byte(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~+/=".contains(byte)
 }
 
-/// The word before a separator, and whether it stands in quotes.
+/// Returns the word before a separator, and whether it is quoted.
 pub(super) fn name_before(text: &str, at: usize) -> Option<(&str, bool)> {
     let before = text[..at].trim_end_matches([' ', '\t']);
     let unquoted = before.trim_end_matches(['"', '\'', '\\']);
@@ -151,9 +151,9 @@ pub(super) fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) -> us
             return at + 3 + length;
         }
     }
-    // Quotes inside of a quoted text carry backslashes: they end at the next quote with as many.
+    // Quotes inside a quoted string are escaped. The value ends at the next quote with as many backslashes.
     let escapes = value.len() - value.trim_start_matches('\\').len();
-    let place = match value[escapes..].bytes().next() {
+    let span = match value[escapes..].bytes().next() {
         Some(b'"' | b'\'') if escapes == 0 => quoted(text, at).0,
         Some(b'"' | b'\'') => {
             let inside = at + escapes + 1;
@@ -168,7 +168,7 @@ pub(super) fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) -> us
                     .find(['{', '}', '\n'])
                     .map_or(value.len(), |end| escapes + 1 + end)
         }
-        // A collection: its own keys and scalars are read where it is.
+        // A collection, whose keys and scalars are scanned separately.
         Some(b'{' | b'[' | b'(') => return at,
         _ => {
             let end = value
@@ -177,17 +177,17 @@ pub(super) fn value_after(text: &str, start: usize, marks: &mut Marks<'_>) -> us
             at..at + end
         }
     };
-    if !names::is_harmless_value(text[place.clone()].trim()) {
-        marks.add(place.clone());
+    if !names::is_harmless_value(text[span.clone()].trim()) {
+        marks.add(span.clone());
     }
-    place.end
+    span.end
 }
 
 /// `scheme://user:password@host` and `scheme://token@host`.
 fn urls(text: &str, marks: &mut Marks<'_>) {
     for (at, separator) in text.match_indices("://") {
         let start = at + separator.len();
-        // Up to the next URL, so that a list of them without blanks is read one by one.
+        // Stop at the next URL, so that a list without spaces is scanned one URL at a time.
         let rest = &text[start..];
         let rest = &rest[..rest.find("://").unwrap_or(rest.len())];
         let length = rest.find(|c: char| c.is_whitespace() || "\"'<>`".contains(c)).unwrap_or(rest.len());
@@ -208,7 +208,7 @@ fn urls(text: &str, marks: &mut Marks<'_>) {
         }
         let Some(colon) = rest[..end].find(':') else { continue };
         let password = &rest[colon + 1..end];
-        // A port and a path that has an @ in it: host:8080/path@2
+        // A port followed by a path that contains `@`, such as `host:8080/path@2`.
         let port = password.split('/').next().unwrap_or_default();
         let is_port =
             password.contains('/') && !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());

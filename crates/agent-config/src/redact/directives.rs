@@ -1,5 +1,5 @@
-//! Forms of one directive on a line, as of nginx, Fluent Bit or Redis: `requirepass x`, `Header X-Key x`. Only for texts
-//! that are not known to be YAML or JSON, where a line of words is a sentence.
+//! Line-based directives, as in nginx, Fluent Bit or Redis: `requirepass x`, `Header X-Key x`. Not used for text known
+//! to be YAML or JSON, where a line of words is prose.
 
 use super::Marks;
 use super::flow::line_end;
@@ -15,7 +15,7 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
 }
 
 fn line(text: &str, start: usize, end: usize, marks: &mut Marks<'_>) {
-    // What was commented out counts, and a sentence of a comment does not.
+    // Scan commented-out directives, but not prose in comments.
     let content = text[start..end].trim_ascii_start();
     let content = content.trim_start_matches(['#', ';', '!']);
     let mut rest = content;
@@ -36,7 +36,7 @@ fn line(text: &str, start: usize, end: usize, marks: &mut Marks<'_>) {
     }
 }
 
-/// The next word, with what follows it left in `rest`.
+/// Takes the next word, leaving the remainder in `rest`.
 fn word<'t>(rest: &mut &'t str) -> Option<&'t str> {
     let end = rest.find([' ', '\t'])?;
     let (word, after) = rest.split_at(end);
@@ -45,7 +45,7 @@ fn word<'t>(rest: &mut &'t str) -> Option<&'t str> {
     (is_word && !word.is_empty()).then_some(word)
 }
 
-/// Also where a short word for a secret ends the name: `requirepass`, `masterauth`.
+/// Like `names::is_secret`, but also matches short suffixes, as in `requirepass` and `masterauth`.
 fn is_secret(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     names::is_secret(name) || ["pass", "passwd", "pwd", "auth"].iter().any(|end| lower.ends_with(end))

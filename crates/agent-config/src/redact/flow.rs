@@ -1,138 +1,135 @@
-//! Flow style: JSON, and YAML's `{…}` and `[…]`. A lenient reader without recursion, so that a million open
-//! brackets are as harmless as one.
+//! Scans flow style: JSON, and YAML's `{…}` and `[…]`. The scanner is lenient and non-recursive, so deep nesting cannot
+//! overflow the stack.
 
 use std::ops::Range;
 
 use super::Marks;
 use super::names::{self, Secrecy};
 
-/// What happens to scalars at a place.
+/// How scalars in the current context are treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sink {
-    /// They are shown.
     Show,
-    /// They are masked.
     Mask,
-    /// They are masked if their neighbour turns out to name a secret: kept by the frame of this number.
+    /// Masked if a sibling key names a secret. Deferred to the frame with this index.
     Hold(usize),
-    /// They are masked if no neighbour turns out to be a name: kept by the frame of this number.
+    /// Masked if no sibling key supplies a name. Deferred to the frame with this index.
     Unnamed(usize),
 }
 
-/// What happens to the scalars of a whole collection.
+/// How the scalars of a whole collection are treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Whole {
-    /// Their own keys decide.
+pub(super) enum Policy {
+    /// Masked only if their own keys are secret.
     Show,
-    /// They are masked.
     Mask,
-    /// Their own keys decide, and the caller, who gets the places of the others.
+    /// Like `Show`, but the other spans are returned for the caller to decide.
     Hold,
 }
 
-/// What a collection is to the headers or variables that it may hold.
+/// A collection's role with respect to headers or environment variables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Around {
-    /// It has nothing to do with them.
-    Nothing,
-    /// A map of them, or a list of their texts or of maps with a name and a value.
+pub(super) enum Role {
+    /// No special role.
+    Plain,
+    /// A map of headers or variables, or a list of them as strings or name/value maps.
     Pairs,
-    /// One map of such a list.
+    /// One name/value map in such a list.
     Item,
     /// A map in which a bare `key` is a credential.
     KeyHolder,
 }
 
-impl Around {
-    /// What the collection under this key is.
+impl Role {
+    /// Returns the role of the collection under this key.
     pub(super) fn of_key(key: &str) -> Self {
         match key {
             key if names::holds_headers(key) => Self::Pairs,
             key if names::holds_key(key) => Self::KeyHolder,
-            _ => Self::Nothing,
+            _ => Self::Plain,
         }
     }
 }
 
-/// The number of no frame: what it holds is the caller's.
+/// Sentinel frame index for spans that are deferred to the caller.
 const CALLER: usize = usize::MAX;
 
-/// Brackets that are told apart. What is deeper is read as if it were in the last of them: no configuration is
-/// that deep, and junk must not cost memory.
+/// Maximum nesting depth tracked. Deeper content is treated as part of the last frame: no configuration is that deep,
+/// and malformed input must not consume memory.
 const MAX_FRAMES: usize = 256;
 
 /// One open bracket.
 struct Frame {
-    /// Whether it is a map: a scalar without a key before it is then a key.
+    /// Whether it is a map, in which a scalar with no preceding key is itself a key.
     is_map: bool,
-    /// For scalars that are directly in it.
+    /// Treatment of the scalars directly inside it.
     sink: Sink,
-    /// The scalar read last, which a colon makes a key.
+    /// The last scalar read, which becomes a key if a colon follows.
     last: Range<usize>,
     /// The key, between its colon and the next comma.
     key: Option<Range<usize>>,
-    /// A name in this map is that of a secret.
+    /// Whether a name entry in this map names a secret.
     names_secret: bool,
-    /// Values that such a name would make secret.
-    held: Vec<Range<usize>>,
-    around: Around,
-    /// One of its keys says a name.
+    /// Values to mask if `names_secret` is set.
+    deferred: Vec<Range<usize>>,
+    role: Role,
+    /// Whether it has a name entry.
     named: bool,
-    /// Values that are secret if none does.
+    /// Values to mask if it has no name entry.
     unnamed: Vec<Range<usize>>,
 }
 
 impl Frame {
-    fn new(is_map: bool, sink: Sink, around: Around) -> Self {
-        let (last, key, held, unnamed) = (0..0, None, Vec::new(), Vec::new());
-        Self { is_map, sink, last, key, names_secret: false, held, around, named: false, unnamed }
+    fn new(is_map: bool, sink: Sink, role: Role) -> Self {
+        let (last, key, deferred, unnamed) = (0..0, None, Vec::new(), Vec::new());
+        Self { is_map, sink, last, key, names_secret: false, deferred, role, named: false, unnamed }
     }
 
-    /// What a collection in this one is.
-    fn around_inner(&self, text: &str, is_map: bool) -> Around {
+    /// Returns the role of a nested collection.
+    fn child_role(&self, text: &str, is_map: bool) -> Role {
         match &self.key {
-            Some(key) => Around::of_key(&text[key.clone()]),
-            None if self.around == Around::Pairs && !self.is_map && is_map => Around::Item,
-            _ => Around::Nothing,
+            Some(key) => Role::of_key(&text[key.clone()]),
+            None if self.role == Role::Pairs && !self.is_map && is_map => Role::Item,
+            _ => Role::Plain,
         }
     }
 
-    /// A key of this map says a name. A header that is not known to be harmless is a secret.
-    fn name(&mut self, name: &str) {
+    /// Records this map's name entry. A header that is not known to be harmless is a secret.
+    fn set_name(&mut self, name: &str) {
         self.named = true;
         self.unnamed.clear();
         self.names_secret |= names::is_secret(name)
-            || (self.around == Around::Item && !name.is_empty() && !names::is_harmless_header(name));
+            || (self.role == Role::Item && !name.is_empty() && !names::is_harmless_header(name));
     }
 }
 
-/// Reads a flow collection that begins at `start`; where it ends, or the text, and the places held.
+/// Scans the flow collection at `start`. Returns its end, or the end of the text, and the deferred spans.
 pub(super) fn scan(
     text: &str,
     start: usize,
-    (whole, around): (Whole, Around),
+    (policy, role): (Policy, Role),
     marks: &mut Marks<'_>,
 ) -> (usize, Vec<Range<usize>>) {
-    let (frames, held) = (Vec::new(), Vec::new());
-    let mut flow = Flow { text, at: start, around, frames, deeper: 0, held, marks };
-    let end = flow.run(match whole {
-        Whole::Show => Sink::Show,
-        Whole::Mask => Sink::Mask,
-        Whole::Hold => Sink::Hold(CALLER),
+    let (frames, deferred) = (Vec::new(), Vec::new());
+    let mut flow = Flow { text, at: start, role, frames, excess_depth: 0, deferred, marks };
+    let end = flow.run(match policy {
+        Policy::Show => Sink::Show,
+        Policy::Mask => Sink::Mask,
+        Policy::Hold => Sink::Hold(CALLER),
     });
-    (end, flow.held)
+    (end, flow.deferred)
 }
 
 struct Flow<'t, 'm, 'x> {
     text: &'t str,
     at: usize,
-    /// What the outermost collection is.
-    around: Around,
+    /// The role of the outermost collection.
+    role: Role,
     frames: Vec<Frame>,
-    /// Brackets that are open beyond [`MAX_FRAMES`].
-    deeper: usize,
-    /// For the caller to decide.
-    held: Vec<Range<usize>>,
+    /// Number of open brackets beyond `MAX_FRAMES`.
+    excess_depth: usize,
+    /// Spans deferred to the caller.
+    deferred: Vec<Range<usize>>,
     marks: &'m mut Marks<'x>,
 }
 
@@ -175,7 +172,7 @@ impl Flow<'_, '_, '_> {
                 }
             }
         }
-        self.deeper = 0;
+        self.excess_depth = 0;
         while !self.frames.is_empty() {
             self.close();
         }
@@ -186,7 +183,7 @@ impl Flow<'_, '_, '_> {
         self.at == 0 || self.text.as_bytes()[self.at - 1].is_ascii_whitespace()
     }
 
-    /// What happens to a value that comes now; `None` outside of all brackets.
+    /// Returns the treatment of the next value, or `None` outside all brackets.
     fn sink(&self, scalar: bool) -> Option<Sink> {
         let frame = self.frames.last()?;
         let Some(key) = frame.key.clone() else { return Some(frame.sink) };
@@ -194,34 +191,34 @@ impl Flow<'_, '_, '_> {
         Some(match (frame.sink, names::secrecy(key)) {
             (Sink::Mask, _) | (_, Secrecy::All) => Sink::Mask,
             (_, Secrecy::Scalar) if scalar => Sink::Mask,
-            _ if frame.around == Around::KeyHolder && key.eq_ignore_ascii_case("key") => Sink::Mask,
-            (Sink::Show, _) if frame.around == Around::Pairs && !names::is_harmless_header(key) => Sink::Mask,
-            _ if names::is_named_by_neighbour(key) => Sink::Hold(self.frames.len() - 1),
-            (Sink::Show, _) if frame.around == Around::Item && is_unknown(frame, key) => {
+            _ if frame.role == Role::KeyHolder && key.eq_ignore_ascii_case("key") => Sink::Mask,
+            (Sink::Show, _) if frame.role == Role::Pairs && !names::is_harmless_header(key) => Sink::Mask,
+            _ if names::is_value_key(key) => Sink::Hold(self.frames.len() - 1),
+            (Sink::Show, _) if frame.role == Role::Item && is_unknown(frame, key) => {
                 Sink::Unnamed(self.frames.len() - 1)
             }
             (sink, _) => sink,
         })
     }
 
-    fn scalar(&mut self, place: Range<usize>) {
+    fn scalar(&mut self, span: Range<usize>) {
         let sink = self.sink(true).unwrap_or(Sink::Show);
-        let content = &self.text[place.clone()];
+        let content = &self.text[span.clone()];
         if let Some(frame) = self.frames.last_mut() {
-            frame.last = place.clone();
+            frame.last = span.clone();
             if frame.is_map && frame.key.is_none() {
                 return;
             }
             if let Some(key) = frame.key.clone()
-                && names::names_its_neighbour(&self.text[key])
+                && names::is_name_key(&self.text[key])
             {
-                frame.name(content);
+                frame.set_name(content);
             }
             if !frame.is_map
-                && frame.around == Around::Pairs
+                && frame.role == Role::Pairs
                 && let Some(pair) = names::value_of_pair(content)
             {
-                return self.marks.add(place.start + pair.start..place.start + pair.end);
+                return self.marks.add(span.start + pair.start..span.start + pair.end);
             }
         }
         if names::is_harmless_value(content) {
@@ -229,17 +226,17 @@ impl Flow<'_, '_, '_> {
         }
         match sink {
             Sink::Show => {}
-            Sink::Mask => self.marks.add(place),
+            Sink::Mask => self.marks.add(span),
             Sink::Hold(frame) => {
-                self.frames.get_mut(frame).map_or(&mut self.held, |frame| &mut frame.held).push(place)
+                self.frames.get_mut(frame).map_or(&mut self.deferred, |frame| &mut frame.deferred).push(span)
             }
             Sink::Unnamed(frame) => {
-                self.frames.get_mut(frame).map_or(&mut self.held, |frame| &mut frame.unnamed).push(place)
+                self.frames.get_mut(frame).map_or(&mut self.deferred, |frame| &mut frame.unnamed).push(span)
             }
         }
     }
 
-    /// At a comma or a closing bracket. A scalar of a map that no colon made a key is one after all.
+    /// Ends an entry at a comma or closing bracket. A map scalar without a colon is treated as a value.
     fn end_entry(&mut self) {
         let Some(frame) = self.frames.last_mut() else { return };
         let last = std::mem::take(&mut frame.last);
@@ -252,35 +249,37 @@ impl Flow<'_, '_, '_> {
 
     fn open(&mut self, is_map: bool, outer: Sink) {
         if self.frames.len() == MAX_FRAMES {
-            self.deeper += 1;
+            self.excess_depth += 1;
         } else {
             let sink = self.sink(false).unwrap_or(outer);
-            let around =
-                self.frames.last().map_or(self.around, |frame| frame.around_inner(self.text, is_map));
-            self.frames.push(Frame::new(is_map, sink, around));
+            let role = self.frames.last().map_or(self.role, |frame| frame.child_role(self.text, is_map));
+            self.frames.push(Frame::new(is_map, sink, role));
         }
     }
 
     fn close(&mut self) {
-        if self.deeper > 0 {
-            self.deeper -= 1;
+        if self.excess_depth > 0 {
+            self.excess_depth -= 1;
             return;
         }
         self.end_entry();
         let Some(frame) = self.frames.pop() else { return };
-        let is_unnamed = frame.around == Around::Item && !frame.named;
+        let is_unnamed = frame.role == Role::Item && !frame.named;
         if is_unnamed {
-            frame.unnamed.into_iter().for_each(|place| self.marks.add(place));
+            frame.unnamed.into_iter().for_each(|span| self.marks.add(span));
         }
         if frame.names_secret || is_unnamed {
-            frame.held.into_iter().for_each(|place| self.marks.add(place));
+            frame.deferred.into_iter().for_each(|span| self.marks.add(span));
         } else if let Sink::Hold(outer) = frame.sink {
-            // What an inner map did not decide is the outer map's.
-            self.frames.get_mut(outer).map_or(&mut self.held, |outer| &mut outer.held).extend(frame.held);
+            // Spans that an inner map left undecided pass to the outer map.
+            self.frames
+                .get_mut(outer)
+                .map_or(&mut self.deferred, |outer| &mut outer.deferred)
+                .extend(frame.deferred);
         }
     }
 
-    /// A plain scalar, never empty: up to a comma, a bracket, a comment, the end of the line or a colon that ends a key.
+    /// Reads a non-empty plain scalar, up to a comma, bracket, comment, line end or key-ending colon.
     fn plain(&self) -> Range<usize> {
         let bytes = self.text.as_bytes();
         let mut end = self.at;
@@ -294,7 +293,7 @@ impl Flow<'_, '_, '_> {
                     break;
                 }
                 b'#' if end > self.at && bytes[end - 1].is_ascii_whitespace() => break,
-                // An expansion such as ${env:TOKEN} has brackets of its own.
+                // An expansion such as `${env:TOKEN}` has its own brackets.
                 b'$' if next == b'{' => end = expansion_end(bytes, end),
                 _ => end += 1,
             }
@@ -304,9 +303,9 @@ impl Flow<'_, '_, '_> {
     }
 }
 
-/// Whether a key of an item of headers is a header itself, as far as is known.
+/// Whether a key in a header list item appears to be a header name itself.
 fn is_unknown(frame: &Frame, key: &str) -> bool {
-    !frame.named && !names::names_its_neighbour(key) && !names::is_harmless_header(key)
+    !frame.named && !names::is_name_key(key) && !names::is_harmless_header(key)
 }
 
 fn expansion_end(bytes: &[u8], start: usize) -> usize {
@@ -318,7 +317,7 @@ fn expansion_end(bytes: &[u8], start: usize) -> usize {
     }
 }
 
-/// The content of a quoted scalar and where it ends. One that is not closed ends with its line.
+/// Returns the content and end of a quoted scalar. An unterminated one ends with its line.
 pub(super) fn quoted(text: &str, start: usize) -> (Range<usize>, usize) {
     let bytes = text.as_bytes();
     let quote = bytes[start];
@@ -335,7 +334,7 @@ pub(super) fn quoted(text: &str, start: usize) -> (Range<usize>, usize) {
     (start + 1..end.max(start + 1), end.max(start + 1))
 }
 
-/// Where the line that `at` is on ends, without its line break.
+/// Returns the end of the line that contains `at`, excluding the line break.
 pub(super) fn line_end(text: &str, at: usize) -> usize {
     text.as_bytes()[at..].iter().position(|byte| *byte == b'\n').map_or(text.len(), |length| at + length)
 }

@@ -1,28 +1,26 @@
-//! Block style: YAML line by line, by indentation. Lenient: a line that makes no sense is text, and comments
-//! are read as if they were lines, since a password that was commented out is still one.
+//! Scans YAML block style line by line, by indentation. Lenient: an invalid line is treated as text. Comments are
+//! scanned like other lines, since a commented-out password is still a secret.
 
 use std::ops::Range;
 
 use super::Marks;
-use super::flow::{self, Around, Whole};
+use super::flow::{self, Policy, Role};
 use super::names::{self, Secrecy};
 
-/// What happens to scalars at a place.
+/// How scalars in the current context are treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sink {
-    /// They are shown.
     Show,
-    /// They are masked.
     Mask,
-    /// They are masked if a neighbour turns out to name a secret: kept by the mapping at this column.
+    /// Masked if a sibling key names a secret. Deferred to the mapping at this column.
     Hold(usize),
-    /// They are masked if no neighbour turns out to be a name: kept by the item at this column.
+    /// Masked if no sibling key supplies a name. Deferred to the item at this column.
     Unnamed(usize),
 }
 
-/// A value that goes on in the lines below its key.
+/// A value that continues on the lines below its key.
 #[derive(Debug, Clone, Copy)]
-struct Below {
+struct OpenValue {
     /// Whether its keys, or the names in its items, are those of headers or variables.
     pairs: bool,
     /// Whether a bare `key` in it is a credential.
@@ -30,20 +28,20 @@ struct Below {
     /// The key's column: deeper lines belong to the value.
     column: usize,
     sink: Sink,
-    /// Whether these lines are one text, as after `|`, and not keys or items.
+    /// Whether these lines are one string, as after `|`, rather than keys or items.
     text: bool,
-    /// Whether it may name its neighbour: `name: |`.
+    /// Whether it may be the name of a sibling value, as in `name: |`.
     names: bool,
 }
 
-/// A mapping whose keys stand at one column.
+/// A mapping whose keys share one column.
 struct Mapping {
     column: usize,
-    /// A name in it is that of a secret.
+    /// Whether a name entry in it names a secret.
     names_secret: bool,
-    /// Values that such a name would make secret.
-    held: Vec<Range<usize>>,
-    /// The column of the mapping whose name decides when this one names no secret: this one is part of its value.
+    /// Values to mask if `names_secret` is set.
+    deferred: Vec<Range<usize>>,
+    /// The column of the enclosing mapping whose name decides if this one names no secret.
     outer: Option<usize>,
     /// For an item of a list of headers or variables.
     item: Option<Item>,
@@ -52,15 +50,15 @@ struct Mapping {
 /// An item of a list of headers or variables: `- name: x` with its value, or `- x: value` alone.
 #[derive(Default)]
 struct Item {
-    /// One of its keys says the name.
+    /// Whether it has a name entry.
     named: bool,
-    /// What is secret if none does.
+    /// Values to mask if it has no name entry.
     unnamed: Vec<Range<usize>>,
 }
 
 pub(super) fn scan(text: &str, is_message: bool, marks: &mut Marks<'_>) {
     let mut lines =
-        Lines { text, is_message, marks, mappings: Vec::new(), below: Vec::new(), explicit: None };
+        Lines { text, is_message, marks, mappings: Vec::new(), open_values: Vec::new(), explicit: None };
     let mut at = 0;
     while at < text.len() {
         at = lines.line(at);
@@ -73,16 +71,16 @@ struct Lines<'t, 'm, 'x> {
     /// Whether the text is prose, in which only a single word before a colon is a key.
     is_message: bool,
     marks: &'m mut Marks<'x>,
-    /// Open mappings, their columns growing.
+    /// Open mappings, by increasing column.
     mappings: Vec<Mapping>,
-    /// Open values, their columns growing.
-    below: Vec<Below>,
-    /// The column of the last `?`, and where the key behind it begins.
+    /// Open values, by increasing column.
+    open_values: Vec<OpenValue>,
+    /// The column of the last `?`, and the start of the key after it.
     explicit: Option<(usize, usize)>,
 }
 
 impl Lines<'_, '_, '_> {
-    /// Reads the line that begins at `start`; where the next begins.
+    /// Scans the line at `start` and returns the start of the next.
     fn line(&mut self, start: usize) -> usize {
         let end = flow::line_end(self.text, start);
         let line = &self.text[start..end];
@@ -93,20 +91,21 @@ impl Lines<'_, '_, '_> {
         }
         let (mut at, mut is_item) = (start + column, false);
         // An outdented comment does not end the value that it interrupts.
-        let is_outdented = self.below.iter().any(|below| below.column >= column && !below.text);
+        let is_outdented =
+            self.open_values.iter().any(|open_value| open_value.column >= column && !open_value.text);
         if content.starts_with('#') && is_outdented && !content.contains([':', '?']) {
             return end + 1;
         }
-        if let Some(below) = self.below_of(column, content) {
-            if below.names && below.text {
-                self.name(below.column, content.trim());
+        if let Some(open_value) = self.enclosing_value(column, content) {
+            if open_value.names && open_value.text {
+                self.set_name(open_value.column, content.trim());
             }
-            if below.text && below.sink != Sink::Show {
-                self.emit(at..end, below.sink);
+            if open_value.text && open_value.sink != Sink::Show {
+                self.emit(at..end, open_value.sink);
                 return end + 1;
             }
         }
-        // Marks of a comment, of items and of explicit keys and values, in any number.
+        // Skip any number of comment, item and explicit-key indicators.
         loop {
             let rest = &self.text[at..end];
             let mark = rest.bytes().next().filter(|byte| matches!(byte, b'-' | b'?' | b'#'));
@@ -121,7 +120,7 @@ impl Lines<'_, '_, '_> {
             at += 1 + blanks;
             is_item |= mark == b'-';
             match mark {
-                // A new item is a new mapping, also at the column of the last item's.
+                // A new item starts a new mapping, even at the same column as the previous item's.
                 b'-' => self.leave_from(item + 1),
                 b'?' => self.explicit = Some((item, at)),
                 _ => {}
@@ -139,8 +138,7 @@ impl Lines<'_, '_, '_> {
         ended.max(end.min(self.text.len())) + 1
     }
 
-    /// The key before a line that begins with a colon, and where the line's value begins: `? key` and below it
-    /// `: value`.
+    /// For a line that starts with a colon (`: value` below `? key`), returns the key and the start of the value.
     fn explicit_value(&mut self, at: usize, end: usize, column: usize) -> Option<(Range<usize>, usize)> {
         let after = self.text[at..end].strip_prefix(':')?;
         if !after.is_empty() && !after.starts_with([' ', '\t', '\r']) {
@@ -150,17 +148,19 @@ impl Lines<'_, '_, '_> {
         Some((key..at, end - after.trim_ascii_start().len()))
     }
 
-    /// The open value that a line at this column belongs to. Closes those that it does not.
-    fn below_of(&mut self, column: usize, content: &str) -> Option<Below> {
+    /// Returns the open value that a line at this column belongs to, closing any that it does not.
+    fn enclosing_value(&mut self, column: usize, content: &str) -> Option<OpenValue> {
         let item = content.starts_with("- ") || content == "-";
-        // The items of a list may stand at the column of its key.
-        self.below.retain(|below| below.column < column || (below.column == column && item && !below.text));
-        self.below.last().copied()
+        // List items may be at the same column as their key.
+        self.open_values.retain(|open_value| {
+            open_value.column < column || (open_value.column == column && item && !open_value.text)
+        });
+        self.open_values.last().copied()
     }
 
-    /// Reads what stands on a line after its marks. Returns where it ended, which can be lines below.
+    /// Scans a line's content after its indicators. Returns where it ends, which may be on a later line.
     fn content(&mut self, at: usize, end: usize, column: usize, is_item: bool) -> usize {
-        let (sink, pairs) = self.around();
+        let (sink, pairs) = self.context();
         let bare = skip_properties(self.text, at, end);
         let at = if self.text[bare..end].starts_with(['{', '[']) { bare } else { at };
         if let Some((key, value)) = key(self.text, at, end) {
@@ -169,36 +169,36 @@ impl Lines<'_, '_, '_> {
             return self.pair(if is_prose { "" } else { name }, value..end, column, is_item);
         }
         match names::value_of_pair(&self.text[at..end]).filter(|_| pairs && sink == Sink::Show) {
-            Some(place) => self.emit(at + place.start..at + place.end, Sink::Mask),
-            None if self.holds_key() => return self.value(at, end, sink, Around::KeyHolder),
-            None if !pairs => return self.value(at, end, sink, Around::Nothing),
+            Some(span) => self.emit(at + span.start..at + span.end, Sink::Mask),
+            None if self.holds_key() => return self.value(at, end, sink, Role::KeyHolder),
+            None if !pairs => return self.value(at, end, sink, Role::Plain),
             None if is_item && self.text[at..].starts_with('{') => {
-                return self.value(at, end, sink, Around::Item);
+                return self.value(at, end, sink, Role::Item);
             }
-            None => return self.value(at, end, sink, Around::Pairs),
+            None => return self.value(at, end, sink, Role::Pairs),
         }
         end
     }
 
-    /// What the value that a line belongs to says of it: what happens to it, and whether it is one of headers.
-    fn around(&self) -> (Sink, bool) {
-        self.below.last().map_or((Sink::Show, false), |below| (below.sink, below.pairs))
+    /// Returns the enclosing value's treatment, and whether it holds headers.
+    fn context(&self) -> (Sink, bool) {
+        self.open_values.last().map_or((Sink::Show, false), |open_value| (open_value.sink, open_value.pairs))
     }
 
     fn holds_key(&self) -> bool {
-        self.below.last().is_some_and(|below| below.holds_key)
+        self.open_values.last().is_some_and(|open_value| open_value.holds_key)
     }
 
-    /// Reads a key's value, which begins on this line.
+    /// Scans a key's value, which starts on this line.
     fn pair(&mut self, name: &str, value: Range<usize>, column: usize, is_item: bool) -> usize {
-        let (sink, pairs) = self.around();
+        let (sink, pairs) = self.context();
         self.enter(column, sink, pairs && is_item);
         let at = skip_properties(self.text, value.start, value.end);
         let content = self.text[at..value.end].trim_ascii_end();
         let scalar = !content.is_empty() && !content.starts_with(['{', '[', '#']);
-        let names = names::names_its_neighbour(name);
+        let names = names::is_name_key(name);
         if names {
-            self.name(column, content[..plain_length(content)].trim_matches(['"', '\'']));
+            self.set_name(column, content[..plain_length(content)].trim_matches(['"', '\'']));
         }
         let item = self.mappings.last().and_then(|mapping| mapping.item.as_ref());
         let is_unknown = pairs && !names::is_harmless_header(name);
@@ -207,14 +207,14 @@ impl Lines<'_, '_, '_> {
             (_, Secrecy::Scalar) if scalar => Sink::Mask,
             _ if self.holds_key() && name.eq_ignore_ascii_case("key") => Sink::Mask,
             (Sink::Show, _) if is_unknown && item.is_none() => Sink::Mask,
-            _ if names::is_named_by_neighbour(name) => Sink::Hold(column),
+            _ if names::is_value_key(name) => Sink::Hold(column),
             (Sink::Show, _) if is_unknown && item.is_some_and(|item| !item.named) => Sink::Unnamed(column),
             (sink, _) => sink,
         };
         let block = content.starts_with(['|', '>']);
         let plain = scalar && !block && !content.starts_with(['"', '\'']);
         let pairs = (block || !scalar) && names::holds_headers(name);
-        self.below.push(Below {
+        self.open_values.push(OpenValue {
             column,
             pairs,
             holds_key: names::holds_key(name),
@@ -225,10 +225,10 @@ impl Lines<'_, '_, '_> {
         if block || content.is_empty() {
             return value.end;
         }
-        self.value(at, value.end, own, Around::of_key(name))
+        self.value(at, value.end, own, Role::of_key(name))
     }
 
-    /// A key stands at this column: of a mapping that is open, or of a new one.
+    /// Opens a mapping at this column, unless one is already open.
     fn enter(&mut self, column: usize, sink: Sink, is_item: bool) {
         if self.mappings.last().is_none_or(|mapping| mapping.column < column) {
             let outer = match sink {
@@ -236,12 +236,12 @@ impl Lines<'_, '_, '_> {
                 Sink::Show | Sink::Mask | Sink::Unnamed(_) => None,
             };
             let item = is_item.then(Item::default);
-            self.mappings.push(Mapping { column, names_secret: false, held: Vec::new(), outer, item });
+            self.mappings.push(Mapping { column, names_secret: false, deferred: Vec::new(), outer, item });
         }
     }
 
-    /// The mapping at this column says its name. A header that is not known to be harmless is a secret.
-    fn name(&mut self, column: usize, name: &str) {
+    /// Records the name entry of the mapping at this column. A header that is not known to be harmless is a secret.
+    fn set_name(&mut self, column: usize, name: &str) {
         let mapping = self.mappings.iter_mut().rev().find(|mapping| mapping.column == column);
         let Some(mapping) = mapping else { return };
         mapping.names_secret |= names::is_secret(name);
@@ -253,24 +253,24 @@ impl Lines<'_, '_, '_> {
     }
 
     /// Reads a value that begins on a line.
-    fn value(&mut self, at: usize, end: usize, sink: Sink, around: Around) -> usize {
+    fn value(&mut self, at: usize, end: usize, sink: Sink, role: Role) -> usize {
         let content = &self.text[at..end];
         match content.bytes().next() {
             None | Some(b'#') => end,
             Some(b'{' | b'[') => {
-                let whole = match sink {
-                    Sink::Show => Whole::Show,
-                    Sink::Mask => Whole::Mask,
-                    Sink::Hold(_) | Sink::Unnamed(_) => Whole::Hold,
+                let policy = match sink {
+                    Sink::Show => Policy::Show,
+                    Sink::Mask => Policy::Mask,
+                    Sink::Hold(_) | Sink::Unnamed(_) => Policy::Hold,
                 };
-                let (after, held) = flow::scan(self.text, at, (whole, around), self.marks);
-                held.into_iter().for_each(|place| self.emit(place, sink));
+                let (after, deferred) = flow::scan(self.text, at, (policy, role), self.marks);
+                deferred.into_iter().for_each(|span| self.emit(span, sink));
                 flow::line_end(self.text, after.min(self.text.len()))
             }
             Some(b'"' | b'\'') => {
                 let (inner, after) = flow::quoted(self.text, at);
                 if sink == Sink::Show {
-                    // What looks like a quoted text over several lines may be a stray quote: its lines are read.
+                    // An apparent multi-line string may be a stray quote, so its lines are still scanned.
                     return end;
                 }
                 self.emit(inner, sink);
@@ -283,31 +283,31 @@ impl Lines<'_, '_, '_> {
         }
     }
 
-    fn emit(&mut self, place: Range<usize>, sink: Sink) {
-        if names::is_harmless_value(self.text[place.clone()].trim()) {
+    fn emit(&mut self, span: Range<usize>, sink: Sink) {
+        if names::is_harmless_value(self.text[span.clone()].trim()) {
             return;
         }
         match sink {
             Sink::Show => {}
-            Sink::Mask => self.marks.add(place),
+            Sink::Mask => self.marks.add(span),
             Sink::Hold(column) => {
                 if let Some(mapping) = self.mappings.iter_mut().rev().find(|mapping| mapping.column == column)
                 {
-                    mapping.held.push(place);
+                    mapping.deferred.push(span);
                 }
             }
             Sink::Unnamed(column) => {
                 let mapping = self.mappings.iter_mut().rev().find(|mapping| mapping.column == column);
                 if let Some(item) = mapping.and_then(|mapping| mapping.item.as_mut()) {
-                    item.unnamed.push(place);
+                    item.unnamed.push(span);
                 }
             }
         }
     }
 
-    /// Ends the mappings and values whose keys stand at this column or deeper, but for a value's own key.
+    /// Closes the mappings and values whose keys are at this column or deeper.
     fn leave_from(&mut self, column: usize) {
-        self.below.retain(|below| below.column < column);
+        self.open_values.retain(|open_value| open_value.column < column);
         self.leave(column);
     }
 
@@ -315,18 +315,18 @@ impl Lines<'_, '_, '_> {
         while let Some(mut mapping) = self.mappings.pop_if(|mapping| mapping.column >= column) {
             let item = mapping.item.take().filter(|item| !item.named);
             let is_unnamed = item.is_some();
-            item.into_iter().flat_map(|item| item.unnamed).for_each(|place| self.marks.add(place));
+            item.into_iter().flat_map(|item| item.unnamed).for_each(|span| self.marks.add(span));
             if mapping.names_secret || is_unnamed {
-                mapping.held.into_iter().for_each(|place| self.marks.add(place));
+                mapping.deferred.into_iter().for_each(|span| self.marks.add(span));
             } else if let Some(outer) = mapping.outer {
                 let outer = self.mappings.iter_mut().rev().find(|mapping| mapping.column == outer);
-                outer.into_iter().for_each(|outer| outer.held.extend(mapping.held.iter().cloned()));
+                outer.into_iter().for_each(|outer| outer.deferred.extend(mapping.deferred.iter().cloned()));
             }
         }
     }
 }
 
-/// The key of a line and where its value begins: `key: value`, `"key": value`, `key:`.
+/// Returns a line's key and the start of its value: `key: value`, `"key": value`, `key:`.
 fn key(text: &str, at: usize, end: usize) -> Option<(Range<usize>, usize)> {
     let line = text[at..end].trim_ascii_end();
     let (inner, colon) = match line.bytes().next()? {
@@ -351,7 +351,7 @@ fn key(text: &str, at: usize, end: usize) -> Option<(Range<usize>, usize)> {
     Some((inner, end - after.trim_ascii_start().len()))
 }
 
-/// The name in the lines of an explicit key, without comments and marks of a block.
+/// Returns the name in an explicit key's lines, without comments and block indicators.
 fn explicit_name(text: &str) -> String {
     text.lines()
         .map(|line| line[..plain_length(line)].trim_matches([' ', '"', '\'', '|', '>', '-', '\r']))
@@ -370,7 +370,7 @@ pub(super) fn skip_properties(text: &str, at: usize, end: usize) -> usize {
     at
 }
 
-/// The length of a plain scalar on a line, without a comment behind it.
+/// Returns the length of a plain scalar on a line, excluding a trailing comment.
 fn plain_length(content: &str) -> usize {
     let comment = content.find(" #").unwrap_or(content.len());
     content[..comment].trim_ascii_end().len()

@@ -1,7 +1,7 @@
 //! Fragments of configuration in the middle of a message: `password: x`, Go's `map[password:x]`, and flow collections.
 
 use super::anywhere::{name_before, value_after};
-use super::flow::{self, Around, Whole};
+use super::flow::{self, Policy, Role};
 use super::{Marks, names};
 
 pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
@@ -9,7 +9,7 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     for (at, mark) in text.match_indices([':', '{']) {
         if mark == "{" {
             if at >= flow_end {
-                flow_end = flow::scan(text, at, (Whole::Show, Around::of_key(parent)), marks).0;
+                flow_end = flow::scan(text, at, (Policy::Show, Role::of_key(parent)), marks).0;
             }
             continue;
         }

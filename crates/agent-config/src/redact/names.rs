@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-/// Parts of names that give a secret away, without separators and in lower case.
-const PARTS: &[&str] = &[
+/// Substrings that mark a name as secret, in lower case and without separators.
+const SECRET_SUBSTRINGS: &[&str] = &[
     "password",
     "passwd",
     "passphrase",
@@ -34,8 +34,8 @@ const PARTS: &[&str] = &[
     "jaasconfig",
 ];
 
-/// Whole names.
-const WHOLE: &[&str] = &[
+/// Names that are secret only as an exact match.
+const SECRET_NAMES: &[&str] = &[
     "auth",
     "basicauth",
     "xhoneycombteam",
@@ -49,7 +49,7 @@ const WHOLE: &[&str] = &[
     "sig",
 ];
 
-/// Last words of names: `db_pass` is a secret, `bypass` is not.
+/// Final words that mark a name as secret: `db_pass` is a secret, `bypass` is not.
 const LAST_WORDS: &[&str] =
     &["pass", "pwd", "pw", "psk", "dsn", "community", "jwt", "sas", "signature", "salt"];
 
@@ -118,13 +118,13 @@ const KEY_HOLDERS: &[&str] = &[
     "tls",
 ];
 
-/// Ends of names that say where a secret is, or something about it, and not what it is.
-const HARMLESS_ENDS: &[&str] = &[
+/// Suffixes of names that describe a secret, such as its location, rather than hold it.
+const HARMLESS_SUFFIXES: &[&str] = &[
     "file", "path", "dir", "url", "uri", "endpoint", "ttl", "lifetime", "timeout", "interval", "enabled",
     "expiry", "length", "count", "limit",
 ];
 
-/// Names of headers and of variables whose values are no secrets. Every other one may be: who made it up knows.
+/// Headers and variables whose values are known not to be secret. Any other may be.
 const HARMLESS_HEADERS: &[&str] = &[
     "accept",
     "acceptcharset",
@@ -195,8 +195,8 @@ const HARMLESS_HEADERS: &[&str] = &[
     "user",
 ];
 
-/// Keys below which headers or environment variables stand, beside those that end with "headers".
-const HOLDERS: &[&str] = &[
+/// Keys that contain headers or environment variables, in addition to those that end with "headers".
+const HEADER_CONTAINERS: &[&str] = &[
     "header",
     "env",
     "envs",
@@ -209,19 +209,19 @@ const HOLDERS: &[&str] = &[
     "envvariables",
 ];
 
-/// What a key's name says of its value.
+/// How secret a key's value is, judging by its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Secrecy {
-    /// Nothing.
+    /// Not secret.
     None,
-    /// A text under it is secret; a map or a list under it is read key by key. `auth`, `pass`: short names that
-    /// mean a secret only when nothing is below them.
+    /// A scalar value is secret, while a map or list is checked key by key. Used for short names such as `auth` and
+    /// `pass`.
     Scalar,
-    /// All that is under it is secret.
+    /// Everything under the key is secret.
     All,
 }
 
-/// What a key's name says of its value. The Collector reads `a::b::c` as nested keys.
+/// Classifies a key by its name. The Collector reads `a::b::c` as nested keys.
 pub fn secrecy(name: &str) -> Secrecy {
     let dotted = || name.rsplit_once('.').filter(|(parent, _)| parent.ends_with("headers"));
     let Some((above, last)) = name.rsplit_once("::").or_else(dotted) else { return secrecy_of_key(name) };
@@ -244,17 +244,17 @@ fn secrecy_of_key(name: &str) -> Secrecy {
     }
     let plain = plain(name);
     let is_otel_headers = plain.starts_with("otel") && plain.ends_with("headers");
-    if WHOLE.contains(&plain.as_str()) || is_otel_headers || plain.ends_with("webhookurl") {
+    if SECRET_NAMES.contains(&plain.as_str()) || is_otel_headers || plain.ends_with("webhookurl") {
         return Secrecy::Scalar;
     }
-    if HARMLESS_ENDS.iter().any(|end| plain.ends_with(end)) {
+    if HARMLESS_SUFFIXES.iter().any(|end| plain.ends_with(end)) {
         return Secrecy::None;
     }
     let words = words(name);
     match words.split_whitespace().collect::<Vec<_>>()[..] {
-        // "max_tokens" counts, "tokens" are secrets.
+        // `max_tokens` is a count, while `tokens` holds secrets.
         ["max" | "min" | "maximum" | "minimum", ..] => Secrecy::None,
-        _ if PARTS.iter().any(|part| plain.contains(part)) => Secrecy::All,
+        _ if SECRET_SUBSTRINGS.iter().any(|part| plain.contains(part)) => Secrecy::All,
         [.., last] if LAST_WORDS.contains(&last) => Secrecy::Scalar,
         [.., kind, "key"] if !LOOKUP_KEYS.contains(&kind) => Secrecy::Scalar,
         _ => Secrecy::None,
@@ -285,25 +285,25 @@ fn words(name: &str) -> String {
     words
 }
 
-/// A name without separators and in lower case.
+/// Lower-cases a name and removes its separators.
 fn plain(name: &str) -> String {
     name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
-/// Whether headers or environment variables stand below this key.
+/// Whether this key contains headers or environment variables.
 pub fn holds_headers(key: &str) -> bool {
     let key = &key[key.ceil_char_boundary(key.len().saturating_sub(64))..];
     let plain = plain(key.rsplit_once("::").map_or(key, |(_, last)| last));
-    plain.ends_with("headers") || HOLDERS.contains(&plain.as_str())
+    plain.ends_with("headers") || HEADER_CONTAINERS.contains(&plain.as_str())
 }
 
-/// Whether a header or a variable of this name is known to be no secret.
+/// Whether a header or variable with this name is known not to be secret.
 pub fn is_harmless_header(name: &str) -> bool {
     name.len() <= 64 && HARMLESS_HEADERS.contains(&plain(name).as_str())
 }
 
-/// Where the value of a header or variable stands that is written as one text: `NAME=value`, `"X-Name: value"`.
-/// `None`: there is none, or it is no secret.
+/// Returns the span of the value in a header or variable written as one string: `NAME=value`, `"X-Name: value"`.
+/// Returns `None` if there is no value or it is not secret.
 pub(super) fn value_of_pair(text: &str) -> Option<Range<usize>> {
     let separator = text.find([':', '='])?;
     let name = text[..separator].trim_matches([' ', '"', '\'']);
@@ -315,20 +315,20 @@ pub(super) fn value_of_pair(text: &str) -> Option<Range<usize>> {
     (is_name && !is_harmless_header(name) && start < end).then_some(start..end)
 }
 
-/// Whether a text under this key is secret.
+/// Whether a scalar under this key is secret.
 pub fn is_secret(name: &str) -> bool {
     secrecy(name) != Secrecy::None
 }
 
-/// Whether the value under this key names what the value beside it is: `- name: Authorization`.
-pub(super) fn names_its_neighbour(key: &str) -> bool {
+/// Whether this is the name key of a name/value pair, as in `- name: Authorization`.
+pub(super) fn is_name_key(key: &str) -> bool {
     ["name", "key", "header", "header_name", "headerName", "id"]
         .iter()
         .any(|word| key.eq_ignore_ascii_case(word))
 }
 
-/// Whether the value under this key is what its neighbour names: `value: x`.
-pub(super) fn is_named_by_neighbour(key: &str) -> bool {
+/// Whether this is the value key of a name/value pair, as in `value: x`.
+pub(super) fn is_value_key(key: &str) -> bool {
     ["value", "values", "val", "header_value", "headerValue", "default", "default_value"]
         .iter()
         .any(|word| key.eq_ignore_ascii_case(word))
@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn s18_names_that_carry_secrets_are_known_in_every_spelling() {
+    fn s18_secret_names_are_detected_in_every_spelling() {
         for name in [
             "password",
             "DB_PASSWORD",
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn s18_names_that_only_point_to_secrets_are_left() {
+    fn s18_names_that_only_refer_to_secrets_are_not_secret() {
         for name in [
             "name",
             "endpoint",

@@ -1,4 +1,4 @@
-//! Redaction: which places are masked, that nothing else is, and that no junk upsets it.
+//! Redaction tests: what is masked, that nothing else is, and robustness against malformed input.
 
 use proptest::prelude::*;
 
@@ -105,7 +105,7 @@ fn s18_xml_is_masked_by_the_names_of_its_elements_and_attributes() {
 }
 
 #[test]
-fn s18_a_file_of_another_form_is_masked_line_by_line() {
+fn s18_other_file_formats_are_masked_line_by_line() {
     let check_file = |content_type: &str, text: &str| {
         let input = text.replace(['«', '»'], "");
         let masked = redact_file(content_type, &input).text;
@@ -141,7 +141,7 @@ fn s18_a_block_scalar_of_a_secret_key_is_masked_line_by_line() {
 }
 
 #[test]
-fn s18_all_that_is_below_a_secret_key_is_masked_and_its_keys_stay() {
+fn s18_all_values_under_a_secret_key_are_masked_and_keys_are_kept() {
     check("credentials:\n  user: «me»\n  list:\n  - «a»\n  - {b: «c», d: [«e»]}\nnext: kept\n");
     check("tokens:\n- «a»\n- \"«b»\"\nnext: kept\n");
     check("auth:\n  authenticator: basic\nother:\n  auth: «x»\n");
@@ -170,7 +170,7 @@ fn s18_keys_with_an_equals_sign_are_masked() {
 }
 
 #[test]
-fn s18_secrets_that_show_by_themselves_are_masked_under_any_key() {
+fn s18_self_identifying_secrets_are_masked_under_any_key() {
     check("url: postgres://me:«p@ss/w»@db:5432/x\nother: https://host:8080/a@b\nthird: https://«me»@host/\n");
     check("brokers: amqp://a:5672,amqp://me:«pw»@b:5672\n");
     check("note: 'Bearer «abcdef0123456789»'\nplain: bearer of news\n");
@@ -181,7 +181,7 @@ fn s18_secrets_that_show_by_themselves_are_masked_under_any_key() {
 }
 
 #[test]
-fn s18_comments_tags_and_odd_layouts_hide_nothing() {
+fn s18_comments_tags_and_unusual_layouts_do_not_evade_masking() {
     check("#password: «x»\n# - token: «y»\n");
     check("password: !!str «x»\nsecret: &a «y»\n");
     check("- - token: «x»\n    name: kept\n");
@@ -302,7 +302,7 @@ fn a_user_name_without_a_password_is_masked_in_a_url() {
 }
 
 #[test]
-fn line_ends_and_document_marks_hide_nothing() {
+fn line_endings_and_document_markers_do_not_evade_masking() {
     let text = "a: &k «S»\nheaders:\n  x-team: «T»\ntoken: «*k»\npassword: |\n  «U»\nnext: kept\n";
     for end in ["\r", "\r\n"] {
         check(&text.replace('\n', end));
@@ -347,7 +347,7 @@ fn abbreviating_keeps_head_and_tail_within_the_limit() {
     assert_eq!(abbreviate(&short, 100), short);
 }
 
-/// A document as a generator makes it.
+/// A generated document.
 #[derive(Debug, Clone)]
 enum Node {
     Text(String),
@@ -384,7 +384,7 @@ fn node() -> impl Strategy<Value = Node> {
     })
 }
 
-/// Puts a secret that no other text contains under every key that needs one.
+/// Inserts a unique secret under every key that should be masked.
 fn plant(node: Node, secret_here: bool, count: &mut usize) -> Node {
     match node {
         Node::Text(_) if secret_here => {
@@ -395,13 +395,13 @@ fn plant(node: Node, secret_here: bool, count: &mut usize) -> Node {
         Node::List(list) => Node::List(list.into_iter().map(|one| plant(one, secret_here, count)).collect()),
         Node::Map(pairs) => {
             let named = pairs.iter().any(|(key, value)| {
-                matches!(value, Node::Text(text) if names::names_its_neighbour(key) && names::is_secret(text))
+                matches!(value, Node::Text(text) if names::is_name_key(key) && names::is_secret(text))
             });
             let plant_pair = |(key, value): (String, Node)| {
                 let own = match names::secrecy(&key) {
                     names::Secrecy::All => true,
                     names::Secrecy::Scalar => matches!(value, Node::Text(_)),
-                    names::Secrecy::None => named && names::is_named_by_neighbour(&key),
+                    names::Secrecy::None => named && names::is_value_key(&key),
                 };
                 (key, plant(value, secret_here || own, count))
             };
@@ -422,7 +422,7 @@ fn json(node: &Node) -> String {
     }
 }
 
-/// Block style, with what `style` says for scalars: plain, quoted or as a block.
+/// Renders block style. `style` selects plain, quoted or block scalars.
 fn yaml(node: &Node, indent: usize, style: u8, out: &mut String) {
     let pad = " ".repeat(indent);
     match node {
@@ -460,7 +460,7 @@ fn yaml_pairs(pairs: &[(String, Node)], indent: usize, style: u8, out: &mut Stri
 }
 
 #[test]
-fn s18_a_named_value_that_is_a_mapping_is_masked_through_and_through() {
+fn s18_named_mapping_value_is_masked_recursively() {
     for text in [
         "name: Authorization\nvalue:\n  value: hidden1\n",
         "name: harmless\nvalue:\n  name: Authorization\n  value: hidden1\n",
@@ -486,7 +486,7 @@ proptest! {
     }
 
     #[test]
-    fn s18_any_junk_keeps_its_lines(
+    fn s18_malformed_input_keeps_its_line_count(
         text in "([\\[\\]{}:,\"'#|>=\\\\ \n-]|password|name|value|token|&a|\\*a|\r|::|Authorization|://|@|é|\u{a0}|-----BEGIN |PRIVATE KEY-----){0,40}"
     ) {
         let once = redact(&text).text;
@@ -503,7 +503,7 @@ redact_message(&text);
     }
 
     #[test]
-    fn s18_any_text_at_all_is_read_without_harm(text in ".{0,200}") {
+    fn s18_arbitrary_text_does_not_panic(text in ".{0,200}") {
         redact(&text);
     }
 }

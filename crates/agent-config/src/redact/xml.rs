@@ -1,6 +1,6 @@
-//! XML wherever it stands: values of attributes, and texts of elements, whose names are those of secrets or whose
-//! neighbours name one: `<add key="password" value="x"/>`, `<property name="token">x</property>`. Lenient: what is no
-//! tag is text, and a tag that is never closed has no text. One pass, so junk costs no more than its length.
+//! Scans XML in any context: attribute values and element text whose own name, or a sibling name attribute, is secret,
+//! as in `<add key="password" value="x"/>` and `<property name="token">x</property>`. Lenient: anything that is not a
+//! tag is text, and an unclosed tag has no text. Runs in linear time.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -9,17 +9,17 @@ use super::Marks;
 use super::flow::quoted;
 use super::names;
 
-/// The longest tag that is read, in bytes: junk of quotes could make every tag end only with the text.
+/// Maximum tag length in bytes. Otherwise stray quotes could extend every tag to the end of the text.
 const MAX_TAG: usize = 8 << 10;
-/// Values of one tag that are kept until all its attributes were read.
-const MAX_HELD: usize = 64;
+/// Maximum number of a tag's values deferred until all its attributes are read.
+const MAX_DEFERRED: usize = 64;
 
 pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     if !text.contains("</") && !text.contains("/>") {
         return;
     }
-    let ends = ends(text);
-    // Texts before `secret_until` are masked; one begins at `from`.
+    let ends = closing_tags(text);
+    // Text before `secret_until` is masked. The current text node starts at `from`.
     let (mut secret_until, mut from, mut at) = (0, 0, 0);
     while let Some(found) = text[at..].find('<') {
         let open = at + found;
@@ -33,7 +33,7 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
             continue;
         }
         let Some(tag) = Tag::read(text, open, marks) else {
-            // It belongs to the text.
+            // Not a tag, so this `<` is part of the text.
             at = open + 1;
             continue;
         };
@@ -48,7 +48,7 @@ pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     }
 }
 
-/// What is in a section that holds markup as text.
+/// Returns the content of a CDATA section.
 fn cdata(text: &str, open: usize) -> Option<Range<usize>> {
     const BEGIN: &str = "<![CDATA[";
     let inside = text[open..].strip_prefix(BEGIN)?;
@@ -56,8 +56,8 @@ fn cdata(text: &str, open: usize) -> Option<Range<usize>> {
     Some(start..start + inside.find("]]>").unwrap_or(inside.len()))
 }
 
-/// Where each element's closing tags begin.
-fn ends(text: &str) -> HashMap<&str, Vec<usize>> {
+/// Returns the offsets of the closing tags, by element name.
+fn closing_tags(text: &str) -> HashMap<&str, Vec<usize>> {
     let mut ends: HashMap<&str, Vec<usize>> = HashMap::new();
     for (at, _) in text.match_indices("</") {
         ends.entry(name(text, at + 2)).or_default().push(at);
@@ -65,7 +65,7 @@ fn ends(text: &str) -> HashMap<&str, Vec<usize>> {
     ends
 }
 
-/// The name of a tag that begins here; may be empty.
+/// Returns the tag name that starts at `at`, which may be empty.
 fn name(text: &str, at: usize) -> &str {
     let rest = &text.as_bytes()[at..];
     let length = rest
@@ -76,15 +76,15 @@ fn name(text: &str, at: usize) -> &str {
     &text[at..at + length]
 }
 
-/// A name without its prefix.
+/// Strips the namespace prefix from a name.
 fn local(name: &str) -> &str {
     name.rsplit(':').next().unwrap_or(name)
 }
 
-fn content(text: &str, place: Range<usize>, marks: &mut Marks<'_>) {
-    let end = place.start + text[place.clone()].trim_ascii_end().trim_end_matches("]]>").len();
-    if !names::is_harmless_value(text[place.start..end].trim()) {
-        marks.add(place.start..end);
+fn content(text: &str, span: Range<usize>, marks: &mut Marks<'_>) {
+    let end = span.start + text[span.clone()].trim_ascii_end().trim_end_matches("]]>").len();
+    if !names::is_harmless_value(text[span.start..end].trim()) {
+        marks.add(span.start..end);
     }
 }
 
@@ -92,25 +92,25 @@ struct Tag<'t> {
     name: &'t str,
     /// Whether its text is a secret.
     is_secret: bool,
-    /// Whether it closes itself.
+    /// Whether it is self-closing.
     is_empty: bool,
-    /// Where it ends.
+    /// The offset just after the tag.
     end: usize,
 }
 
 impl<'t> Tag<'t> {
-    /// Reads the opening tag that begins here and masks its attributes. `None`: there is none.
+    /// Parses the tag at `open` and masks its attributes. Returns `None` if there is no tag.
     fn read(text: &'t str, open: usize, marks: &mut Marks<'_>) -> Option<Self> {
         let tag = name(text, open + 1);
         if !tag.starts_with(|c: char| c.is_ascii_alphabetic()) {
-            // A closing tag says nothing, and is no text.
+            // A closing tag is skipped, but is not text.
             let rest = text[open..].strip_prefix("</")?;
             let rest = rest[name(rest, 0).len()..].trim_ascii_start();
             let end = text.len() - rest.strip_prefix('>').unwrap_or(rest).len();
             return Some(Self { name: "", is_secret: false, is_empty: true, end });
         }
         let bytes = text.as_bytes();
-        let (mut at, mut held, mut is_secret) =
+        let (mut at, mut deferred, mut is_secret) =
             (open + 1 + tag.len(), Vec::new(), names::is_secret(local(tag)));
         let mut is_named = false;
         let is_empty = loop {
@@ -128,12 +128,12 @@ impl<'t> Tag<'t> {
                     let Some(value) = value(text, &mut at) else { continue };
                     let content = text[value.clone()].trim();
                     let key = local(key);
-                    if names::names_its_neighbour(key) {
+                    if names::is_name_key(key) {
                         is_named |= names::is_secret(content);
                     } else if names::is_secret(key) && !names::is_harmless_value(content) {
                         marks.add(value);
-                    } else if names::is_named_by_neighbour(key) && held.len() < MAX_HELD {
-                        held.push(value);
+                    } else if names::is_value_key(key) && deferred.len() < MAX_DEFERRED {
+                        deferred.push(value);
                     }
                 }
                 _ => at += 1,
@@ -141,13 +141,13 @@ impl<'t> Tag<'t> {
         };
         is_secret |= is_named;
         if is_secret {
-            held.into_iter().for_each(|place| content(text, place, marks));
+            deferred.into_iter().for_each(|span| content(text, span, marks));
         }
         Some(Self { name: tag, is_secret, is_empty, end: at + 1 + usize::from(is_empty) })
     }
 }
 
-/// The value behind a name, if an equals sign and a quote follow; moves behind it.
+/// Returns the quoted value after `=`, if any, and advances `at` past it.
 fn value(text: &str, at: &mut usize) -> Option<Range<usize>> {
     let rest = text[*at..].trim_ascii_start().strip_prefix('=')?.trim_ascii_start();
     let start = text.len() - rest.len();

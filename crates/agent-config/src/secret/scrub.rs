@@ -80,20 +80,20 @@ impl Scrubber {
         self.text(spliced.as_deref().unwrap_or(body))
     }
 
-    fn replace(&self, text: &str, words_too: bool) -> String {
-        let (mut out, mut done, mut kept) = (String::new(), 0, 0);
+    fn replace(&self, text: &str, match_words: bool) -> String {
+        let (mut out, mut done, mut marker_end) = (String::new(), 0, 0);
         for (at, _) in text.char_indices() {
             let rest = &text[at..];
             let Some(bucket) = self.patterns.get(usize::from(rest.as_bytes()[0])) else { break };
             let marker = leading_reference(rest).map(|(_, length)| length);
             if let Some(length) = marker.or_else(|| rest.starts_with(MASK).then_some(MASK.len())) {
-                kept = at + length;
+                marker_end = at + length;
             }
             let found = bucket.iter().find(|pattern| {
                 let end = at + pattern.text.len();
-                end > done.max(kept)
+                end > done.max(marker_end)
                     && rest.starts_with(&pattern.text)
-                    && (!pattern.is_word || (words_too && is_whole_word(text.as_bytes(), at, end)))
+                    && (!pattern.is_word || (match_words && is_whole_word(text.as_bytes(), at, end)))
             });
             if let Some(pattern) = found {
                 // A match that overlaps the previous one extends it.
@@ -115,7 +115,7 @@ fn is_whole_word(text: &[u8], start: usize, end: usize) -> bool {
     starts && !text.get(end).is_some_and(u8::is_ascii_alphanumeric)
 }
 
-/// A value as offers, Go's `%q`, YAML emitters and JSON logs write it.
+/// Returns the forms in which offers, Go's `%q`, YAML emitters and JSON logs write a value.
 fn quotings(value: &str) -> BTreeSet<String> {
     let forms = [value.to_owned(), value.replace('$', "$$")].into_iter().flat_map(|text| {
         let escaped = escape(&text);
@@ -127,8 +127,8 @@ fn quotings(value: &str) -> BTreeSet<String> {
 
 /// The lines of a value, and its base64 and URL encodings.
 fn derived(value: &str) -> BTreeSet<String> {
-    let percent = |kept: &[u8]| -> String {
-        let encode = |byte: u8| match byte.is_ascii_alphanumeric() || kept.contains(&byte) {
+    let percent = |unreserved: &[u8]| -> String {
+        let encode = |byte: u8| match byte.is_ascii_alphanumeric() || unreserved.contains(&byte) {
             true => char::from(byte).to_string(),
             false => format!("%{byte:02X}"),
         };

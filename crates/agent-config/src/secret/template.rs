@@ -1,5 +1,5 @@
-//! Variables. A [`Template`] is a configuration that is cut at its references, once, so that filling it in for one agent
-//! only joins strings. Every value lands inside a quoted string, or is checked to be harmless where it lands.
+//! Variables. A `Template` is a configuration that is split at its references once, so that filling it in for an agent
+//! only joins strings. Every value is either placed inside a quoted string or checked to be safe in its context.
 
 use model::document::Severity;
 use opamp_proto::hash::{Sha256Bytes, sha256};
@@ -7,11 +7,11 @@ use opamp_proto::hash::{Sha256Bytes, sha256};
 use super::{PREFIX, Renderer, is_name, leading_reference, scalars};
 use crate::{ConfigFile, ConfigFiles, Problem};
 
-/// Stands for a reference while a file is rewritten. A private-use character.
+/// Private-use character that stands in for a reference while a file is rewritten.
 pub(super) const MARK: char = '\u{e000}';
 const VARIABLE: &str = "${var:";
 const ATTRIBUTE: &str = "${attr:";
-/// The longest value of an attribute, in bytes.
+/// Maximum length of an attribute value, in bytes.
 const MAX_ATTRIBUTE: usize = 1024;
 
 /// `${var:KEY}` or `${attr:KEY}`, with an optional `|number` and `:-DEFAULT`.
@@ -19,21 +19,19 @@ const MAX_ATTRIBUTE: usize = 1024;
 pub struct Variable {
     /// Whether the agent reports it. Otherwise operators set it.
     pub is_attribute: bool,
-    /// Its name.
     pub key: String,
     /// The value for agents without one.
     pub default: Option<String>,
     is_number: bool,
 }
 
-/// What a reference asks for.
+/// The target of a reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reference {
     /// `${secret:NAME}`.
     Secret(String),
-    /// A secret whose name has a variable in it, between these two texts.
+    /// A secret whose name is a prefix, a variable and a suffix.
     Selected(String, Variable, String),
-    /// A variable.
     Variable(Variable),
 }
 
@@ -43,35 +41,34 @@ pub(super) enum Syntax {
     Text,
     /// YAML or JSON.
     Structured,
-    /// The same for a Collector, which reads `$$` as `$`.
+    /// A Collector's YAML or JSON, in which `$$` is read as `$`.
     Collector,
 }
 
-/// A reference and its surroundings.
+/// A placeholder in a template: a reference and its context.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Hole {
-    /// What goes there.
+pub struct Placeholder {
     pub reference: Reference,
     pub(super) syntax: Syntax,
     /// Whether it is a whole string, or a whole text file.
     pub(super) is_whole: bool,
 }
 
-/// What a hole is filled with.
+/// The content for a placeholder.
 #[derive(Debug, Clone, Copy)]
-pub enum Filling<'a> {
-    /// A value that [`Hole::check`] accepted.
+pub enum Substitution<'a> {
+    /// A value that `Placeholder::check` accepted.
     Value(&'a str),
     /// The reference to the secret of this name.
     Masked(&'a str),
 }
 
-/// Files with holes.
+/// Files with placeholders.
 #[derive(Debug)]
 pub struct Template {
-    /// Each file without its body, and the texts around its holes.
+    /// Each file without its body, and the literal text between its placeholders.
     files: Vec<(ConfigFile, Vec<String>)>,
-    holes: Vec<Hole>,
+    placeholders: Vec<Placeholder>,
     digest: Sha256Bytes,
 }
 
@@ -85,7 +82,7 @@ pub fn has_variables(files: &ConfigFiles) -> bool {
     files.iter().any(|file| has_variable(&file.body))
 }
 
-/// `${var:-x}` is no reference: other agents read it as an environment variable with a default.
+/// `${var:-x}` is not a reference: other agents read it as an environment variable with a default.
 fn variable_prefix(text: &str) -> Option<&'static str> {
     let is_key = |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphanumeric());
     [VARIABLE, ATTRIBUTE].into_iter().find(|prefix| text.strip_prefix(prefix).is_some_and(is_key))
@@ -118,8 +115,8 @@ impl Variable {
             default: default.map(str::to_owned),
             is_number: key != name,
         };
-        let is_fit = |text: &str| !text.contains(['$', '\n']) && (key == name || is_number(text));
-        (is_key(key) && default.is_none_or(is_fit)).then_some((variable, prefix.len() + inner.len() + 1))
+        let is_valid = |text: &str| !text.contains(['$', '\n']) && (key == name || is_number(text));
+        (is_key(key) && default.is_none_or(is_valid)).then_some((variable, prefix.len() + inner.len() + 1))
     }
 }
 
@@ -170,12 +167,12 @@ impl Reference {
     }
 }
 
-impl Hole {
+impl Placeholder {
     const fn is_number(&self) -> bool {
         matches!(self.reference, Reference::Variable(Variable { is_number: true, .. }))
     }
 
-    /// Why a value cannot go here. The reason never contains the value.
+    /// Checks that a value is safe in this position. The error never contains the value.
     pub fn check(&self, value: &str) -> Result<(), &'static str> {
         let is_reported = matches!(&self.reference,
             Reference::Variable(it) if it.is_attribute && it.default.as_deref() != Some(value));
@@ -197,12 +194,12 @@ impl Hole {
         }
     }
 
-    fn write(&self, filling: Filling<'_>, out: &mut String) {
-        match (filling, self.syntax) {
-            (Filling::Masked(name), _) => out.extend([PREFIX, name, "}"]),
-            (Filling::Value(value), Syntax::Text) => out.push_str(value),
-            (Filling::Value(value), Syntax::Structured) => out.push_str(&scalars::escape(value)),
-            (Filling::Value(value), Syntax::Collector) => {
+    fn write(&self, substitution: Substitution<'_>, out: &mut String) {
+        match (substitution, self.syntax) {
+            (Substitution::Masked(name), _) => out.extend([PREFIX, name, "}"]),
+            (Substitution::Value(value), Syntax::Text) => out.push_str(value),
+            (Substitution::Value(value), Syntax::Structured) => out.push_str(&scalars::escape(value)),
+            (Substitution::Value(value), Syntax::Collector) => {
                 out.push_str(&scalars::escape(&value.replace('$', "$$")));
             }
         }
@@ -210,14 +207,15 @@ impl Hole {
 }
 
 impl Template {
-    /// Cuts files at their variables and secret references. The error locates the first that is malformed.
+    /// Splits files at their variables and secret references. The error locates the first malformed one.
     pub fn of(files: &ConfigFiles) -> Result<Self, Problem> {
-        let mut renderer = Renderer { lookup: &mut |_| None, budget: 0, holes: Some(Vec::new()) };
-        let mut template = Self { files: Vec::new(), holes: Vec::new(), digest: sha256(&files.hash()) };
+        let mut renderer = Renderer { lookup: &mut |_| None, budget: 0, placeholders: Some(Vec::new()) };
+        let mut template =
+            Self { files: Vec::new(), placeholders: Vec::new(), digest: sha256(&files.hash()) };
         for file in files {
-            let marked = renderer.located(file)?;
-            let mut holes = renderer.holes.replace(Vec::new()).unwrap_or_default();
-            let pieces = cut(&marked, &mut holes).map_err(|message| Problem {
+            let marked = renderer.render_file(file)?;
+            let mut placeholders = renderer.placeholders.replace(Vec::new()).unwrap_or_default();
+            let pieces = split_at_marks(&marked, &mut placeholders).map_err(|message| Problem {
                 file: file.name.clone(),
                 line: 0,
                 column: 0,
@@ -225,17 +223,17 @@ impl Template {
                 message: message.to_owned(),
             })?;
             template.files.push((ConfigFile { body: String::new(), ..file.clone() }, pieces));
-            template.holes.extend(holes);
+            template.placeholders.extend(placeholders);
         }
         Ok(template)
     }
 
-    /// The holes, in the order in which [`Self::fill`] numbers them.
-    pub fn holes(&self) -> &[Hole] {
-        &self.holes
+    /// Returns the placeholders, in the order in which `fill` numbers them.
+    pub fn placeholders(&self) -> &[Placeholder] {
+        &self.placeholders
     }
 
-    /// A hash of the files that it was made from.
+    /// Returns the hash of its source files.
     pub const fn digest(&self) -> &Sha256Bytes {
         &self.digest
     }
@@ -248,14 +246,14 @@ impl Template {
         self.files.iter().map(size).sum()
     }
 
-    /// The files, with each hole filled by its number.
-    pub fn fill<'a>(&self, filling: impl Fn(usize) -> Filling<'a>) -> Vec<ConfigFile> {
-        let mut holes = self.holes.iter().enumerate();
+    /// Returns the files with each placeholder filled in by its index.
+    pub fn fill<'a>(&self, substitution: impl Fn(usize) -> Substitution<'a>) -> Vec<ConfigFile> {
+        let mut placeholders = self.placeholders.iter().enumerate();
         let file = |(file, pieces): &(ConfigFile, Vec<String>)| {
             let mut body = String::with_capacity(pieces.iter().map(|piece| piece.len() + 64).sum());
             for (index, piece) in pieces.iter().enumerate() {
-                if let Some((number, hole)) = (index > 0).then(|| holes.next()).flatten() {
-                    hole.write(filling(number), &mut body);
+                if let Some((number, placeholder)) = (index > 0).then(|| placeholders.next()).flatten() {
+                    placeholder.write(substitution(number), &mut body);
                 }
                 body.push_str(piece);
             }
@@ -265,23 +263,23 @@ impl Template {
     }
 }
 
-/// The texts between the marks. Notes which holes are whole strings, and unquotes those that are numbers.
-fn cut(marked: &str, holes: &mut [Hole]) -> Result<Vec<String>, &'static str> {
-    if holes.is_empty() {
+/// Splits the text at the marks. Records which placeholders are whole strings, and unquotes those that are numbers.
+fn split_at_marks(marked: &str, placeholders: &mut [Placeholder]) -> Result<Vec<String>, &'static str> {
+    if placeholders.is_empty() {
         return Ok(vec![marked.to_owned()]);
     }
     let mut pieces: Vec<_> = marked.split(MARK).map(str::to_owned).collect();
-    if pieces.len() != holes.len() + 1 {
+    if pieces.len() != placeholders.len() + 1 {
         return Err("a file with variables cannot contain the character U+E000; remove it");
     }
-    let is_alone = holes.len() == 1;
-    for (index, hole) in holes.iter_mut().enumerate() {
+    let is_alone = placeholders.len() == 1;
+    for (index, placeholder) in placeholders.iter_mut().enumerate() {
         let (before, after) = (&pieces[index], &pieces[index + 1]);
-        hole.is_whole = match hole.syntax {
+        placeholder.is_whole = match placeholder.syntax {
             Syntax::Text => is_alone && before.is_empty() && after.trim_end().is_empty(),
             _ => before.ends_with('"') && !before.ends_with("\\\"") && after.starts_with('"'),
         };
-        if hole.is_number() && hole.is_whole && hole.syntax != Syntax::Text {
+        if placeholder.is_number() && placeholder.is_whole && placeholder.syntax != Syntax::Text {
             pieces[index].pop();
             pieces[index + 1].remove(0);
         }
@@ -300,8 +298,8 @@ mod tests {
 
     fn fill(name: &str, body: &str, value: &str) -> Result<String, &'static str> {
         let template = template(name, body).unwrap();
-        template.holes().iter().try_for_each(|hole| hole.check(value))?;
-        Ok(template.fill(|_| Filling::Value(value)).remove(0).body)
+        template.placeholders().iter().try_for_each(|placeholder| placeholder.check(value))?;
+        Ok(template.fill(|_| Substitution::Value(value)).remove(0).body)
     }
 
     #[test]
@@ -312,7 +310,7 @@ mod tests {
             for value in values {
                 let filled = fill("c.yaml", &format!("exporters:\n  b:\n    c: {written}\n"), value).unwrap();
                 let wanted = yaml::set(None, &["exporters", "b", "c"], yaml::literal(value));
-                assert!(yaml::parse(filled.as_bytes()).unwrap().unwrap().same(&wanted), "{filled}");
+                assert!(yaml::parse(filled.as_bytes()).unwrap().unwrap().is_equivalent(&wanted), "{filled}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Rendering and scrubbing: any value arrives intact, and does not come back.
+//! Tests that any secret value is rendered intact and then scrubbed from reports.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

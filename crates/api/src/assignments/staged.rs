@@ -131,7 +131,7 @@ pub struct StagedPreview {
     pub strategy: RolloutStrategy,
 }
 
-/// Where the current or last rollout stands.
+/// Progress of the current or last rollout.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RolloutStage {
     /// How many stages were released.
@@ -150,7 +150,7 @@ pub struct RolloutStage {
     pub telemetry_agents: u64,
     /// Agents that an automatic rollback returns to their previous revision.
     pub reverted: u64,
-    /// Agents that it cannot return, because the server does not have what they ran before.
+    /// Agents that cannot be rolled back, because the server does not have their previous configuration.
     pub not_reverted: u64,
     /// When the rollout started, RFC 3339.
     pub started_at: String,
@@ -167,7 +167,7 @@ pub struct GateCoverage {
     /// Those that report the health of their components.
     #[schema(required)]
     pub components: Option<u64>,
-    /// Those whose delivery is judged from their own metrics.
+    /// Those whose delivery is checked using their own metrics.
     #[schema(required)]
     pub telemetry: Option<u64>,
     /// In a preview, the agents that can validate the revision before the first stage. Later, those that accepted it.
@@ -183,7 +183,7 @@ pub struct RolloutTimeline {
     pub points: Vec<RolloutPoint>,
 }
 
-/// A rollout at one moment.
+/// A sample of a rollout's progress.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RolloutPoint {
     /// RFC 3339 timestamp.

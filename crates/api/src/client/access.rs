@@ -1,4 +1,4 @@
-//! Calls about access: users, API tokens, passwords, the audit trail.
+//! Client methods for users, API tokens, passwords and the audit log.
 
 mod sign_in;
 
@@ -12,14 +12,14 @@ use crate::audit::{AuditFilter, AuditPage};
 use crate::session::PasswordChange;
 use crate::users::{Account, AccountChange, AccountList, NewAccount};
 
-/// How long the export of a trail may take.
-const EXPORT: Duration = Duration::from_secs(600);
+/// Timeout for an audit log export.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Client {
     /// `POST /session/password`.
     pub async fn change_password(&self, change: &PasswordChange) -> Result<(), ClientError> {
         let request = self.request(Method::POST, "/session/password").timeout(Duration::from_secs(60));
-        self.answer("/session/password", request.json(change)).await.map(drop)
+        self.execute("/session/password", request.json(change)).await.map(drop)
     }
 
     /// `GET /users`.
@@ -73,7 +73,7 @@ impl Client {
         self.get(&format!("/audit?limit={limit}{cursor}&{}", filter.to_query_string())).await
     }
 
-    /// `GET /audit/export`: the whole trail as `csv` or `ndjson`, given to `write` piece by piece.
+    /// `GET /audit/export`: streams the whole log as `csv` or `ndjson` to `write`.
     pub async fn export_audit<E: From<ClientError>>(
         &self,
         filter: &AuditFilter,
@@ -81,12 +81,12 @@ impl Client {
         mut write: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let path = format!("/audit/export?format={format}&{}", filter.to_query_string());
-        let request = self.request(Method::GET, &path).timeout(EXPORT);
-        let mut response = self.answer(&path, request).await?;
-        while let Some(piece) =
+        let request = self.request(Method::GET, &path).timeout(EXPORT_TIMEOUT);
+        let mut response = self.execute(&path, request).await?;
+        while let Some(chunk) =
             response.chunk().await.map_err(|error| super::unreachable(&self.base, &error))?
         {
-            write(&piece)?;
+            write(&chunk)?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Calls about approvals, per-agent credentials and the client CA.
+//! Client methods for approvals, per-agent credentials and the client CA.
 
 use reqwest::Method;
 

@@ -1,4 +1,4 @@
-//! Calls about alerts, their rules, silences and channels.
+//! Client methods for alerts, alert rules, silences and channels.
 
 use reqwest::Method;
 

@@ -1,4 +1,4 @@
-//! Calls about assignments, rollouts and overrides.
+//! Client methods for assignments, rollouts and overrides.
 
 use reqwest::Method;
 
@@ -59,7 +59,7 @@ impl Client {
         if_match: Option<&str>,
         patch: &AssignmentPatch,
     ) -> Result<Assignment, ClientError> {
-        self.exchange((Method::PATCH, &path(id)), if_match, Some(patch)).await.map(|answer| answer.value)
+        self.exchange((Method::PATCH, &path(id)), if_match, Some(patch)).await.map(|response| response.value)
     }
 
     /// `POST /assignments/{id}/revision`.
@@ -70,7 +70,7 @@ impl Client {
         set: &SetRevision,
     ) -> Result<Assignment, ClientError> {
         let path = path(id) + "/revision";
-        self.exchange((Method::POST, &path), if_match, Some(set)).await.map(|answer| answer.value)
+        self.exchange((Method::POST, &path), if_match, Some(set)).await.map(|response| response.value)
     }
 
     /// `POST /assignments/{id}/pause`.

@@ -1,4 +1,4 @@
-//! Calls for failover, drain and placement.
+//! Client methods for failover, drain and placement.
 
 use reqwest::Method;
 
@@ -14,13 +14,13 @@ impl Client {
     /// `POST /hosts/{host}/failover`.
     pub async fn fail_over_host(&self, host: &str) -> Result<(), ClientError> {
         let path = host_path(host, "failover");
-        self.answer(&path, self.request(Method::POST, &path)).await.map(drop)
+        self.execute(&path, self.request(Method::POST, &path)).await.map(drop)
     }
 
     /// `POST /hosts/{host}/fence`.
     pub async fn fence_host(&self, host: &str, fence: &FenceRequest) -> Result<(), ClientError> {
         let path = host_path(host, "fence");
-        self.answer(&path, self.request(Method::POST, &path).json(fence)).await.map(drop)
+        self.execute(&path, self.request(Method::POST, &path).json(fence)).await.map(drop)
     }
 
     /// `GET /hosts/{host}/drain`.

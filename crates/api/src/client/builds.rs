@@ -1,4 +1,4 @@
-//! Calls about builds.
+//! Client methods for builds.
 
 use reqwest::Method;
 

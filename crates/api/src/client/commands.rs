@@ -1,4 +1,4 @@
-//! Calls about restarts, custom messages and available components.
+//! Client methods for restarts, custom messages and available components.
 
 use reqwest::Method;
 

@@ -1,4 +1,4 @@
-//! Calls about configurations.
+//! Client methods for configurations.
 
 use reqwest::Method;
 
@@ -48,7 +48,8 @@ impl Client {
         self.get(&(path(name) + "/revisions")).await
     }
 
-    /// `POST /configs/{name}/revisions`. Status 201: it was written; 200: the latest has the same files.
+    /// `POST /configs/{name}/revisions`. Status 201 means created; 200 means that the latest revision has the same
+    /// files.
     pub async fn create_revision(
         &self,
         name: &str,

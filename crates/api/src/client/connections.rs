@@ -1,4 +1,4 @@
-//! Calls for connection profiles and token rotation.
+//! Client methods for connection profiles and token rotation.
 
 use reqwest::Method;
 

@@ -1,4 +1,4 @@
-//! Calls about hosts, and about what runs on them.
+//! Client methods for hosts, projects, services and deployments.
 
 mod git;
 
@@ -20,67 +20,67 @@ use crate::services::{
 };
 use crate::uploads::{BlobList, DeployPlan, DeployRequest};
 
-/// The server says that it lives every 15 seconds; a stream that is silent for longer than three of these is dead.
-const SILENCE: Duration = Duration::from_secs(50);
-/// A line of a stream that is longer ends it: the server sends none.
+/// Idle timeout for log streams: more than three of the server's 15-second keep-alive intervals.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
+/// Maximum line length in bytes. The server never sends a longer line, so one ends the stream.
 const MAX_LINE: usize = 4 << 20;
 
-/// Which lines of a service are wanted.
+/// Filters for a service's logs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogQuery {
-    /// Only of the replica with this number.
+    /// Only lines from the replica with this number.
     pub replica: Option<u32>,
-    /// The last so many, 1 to 500.
+    /// Number of most recent lines, 1 to 500.
     pub limit: Option<u32>,
-    /// Not before this moment, RFC 3339.
+    /// Earliest timestamp, RFC 3339.
     pub since: Option<String>,
-    /// Only lines with this text.
+    /// Only lines that contain this text.
     pub contains: Option<String>,
 }
 
-/// What comes from a stream of lines.
+/// An item in a log stream.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(untagged)]
 pub enum LogEvent {
-    /// A line that a replica printed.
+    /// A log line from a replica.
     Line(LogLine),
-    /// Something about the stream itself.
+    /// A status message about the stream itself.
     Note {
-        /// In words.
+        /// The message text.
         note: String,
     },
 }
 
-/// A stream of lines as they come.
+/// A live stream of log lines.
 #[derive(Debug)]
 pub struct LogStream {
     response: reqwest::Response,
-    rest: Vec<u8>,
+    buffer: Vec<u8>,
     ready: VecDeque<LogEvent>,
 }
 
 impl LogStream {
-    /// Waits for the next one. `None`: the stream ended, or says nothing at all any more.
+    /// Waits for the next event. Returns `None` if the stream ends or times out.
     pub async fn next(&mut self) -> Option<LogEvent> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Some(event);
             }
-            let chunk = tokio::time::timeout(SILENCE, self.response.chunk()).await.ok()?.ok()??;
-            self.take(&chunk);
-            if self.rest.len() > MAX_LINE {
+            let chunk = tokio::time::timeout(IDLE_TIMEOUT, self.response.chunk()).await.ok()?.ok()??;
+            self.push_chunk(&chunk);
+            if self.buffer.len() > MAX_LINE {
                 return None;
             }
         }
     }
 
-    /// Empty lines are signs of life.
-    fn take(&mut self, chunk: &[u8]) {
-        self.rest.extend_from_slice(chunk);
-        let Some(end) = self.rest.iter().rposition(|byte| *byte == b'\n') else { return };
-        let rest = self.rest.split_off(end + 1);
-        let whole = std::mem::replace(&mut self.rest, rest);
-        let lines = whole.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    /// Parses the complete lines received so far. Empty lines are keep-alives.
+    fn push_chunk(&mut self, chunk: &[u8]) {
+        self.buffer.extend_from_slice(chunk);
+        let Some(end) = self.buffer.iter().rposition(|byte| *byte == b'\n') else { return };
+        let rest = self.buffer.split_off(end + 1);
+        let complete = std::mem::replace(&mut self.buffer, rest);
+        let lines = complete.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
         self.ready.extend(lines.filter_map(|line| serde_json::from_slice(line).ok()));
     }
 }
@@ -101,8 +101,8 @@ fn secret_path(project: &str, name: &str) -> String {
     format!("{}/secrets/{}", project_path(project), path_part(name))
 }
 
-/// A call that begins a deployment, unless there is nothing to do.
-type Begun = Result<Option<Deployment>, ClientError>;
+/// Result of a call that starts a deployment; `None` if there is nothing to do.
+type DeploymentResult = Result<Option<Deployment>, ClientError>;
 
 impl Client {
     /// `GET /hosts`.
@@ -126,7 +126,7 @@ impl Client {
         self.exchange(call, if_match, Some(change)).await.map(|answer| answer.value)
     }
 
-    /// `DELETE /hosts/{host}`, with `force` also when something is meant to be there.
+    /// `DELETE /hosts/{host}`. With `force`, removes the host even if workloads are assigned to it.
     pub async fn remove_host(&self, host: &str, force: bool) -> Result<(), ClientError> {
         let force = force.then(|| "true".to_owned());
         self.delete(&with_query(&host_path(host), &[("force", force)])).await
@@ -168,9 +168,9 @@ impl Client {
         self.send(Method::POST, &(project_path(project) + "/plan"), Some(deploy)).await
     }
 
-    /// `POST /projects/{project}/deployments`. `None`: everything is as it should be already.
-    pub async fn deploy(&self, project: &str, deploy: &Deploy) -> Begun {
-        self.begun((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
+    /// `POST /projects/{project}/deployments`. Returns `None` if the project is already up to date.
+    pub async fn deploy(&self, project: &str, deploy: &Deploy) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
     }
 
     /// [`Client::plan`] with uploads and host access.
@@ -198,8 +198,9 @@ impl Client {
     }
 
     /// [`Client::deploy`] with uploads and host access.
-    pub async fn deploy_request(&self, project: &str, request: &DeployRequest) -> Begun {
-        self.begun((Method::POST, &(project_path(project) + "/deployments")), Some(request)).await
+    pub async fn deploy_request(&self, project: &str, request: &DeployRequest) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(request))
+            .await
     }
 
     /// `GET /projects/{project}/source`.
@@ -236,13 +237,13 @@ impl Client {
     pub async fn put_blob(&self, sha256: &str, content: Vec<u8>) -> Result<(), ClientError> {
         let path = format!("/blobs/{}", path_part(sha256));
         let request = self.request(Method::PUT, &path).header("content-type", "application/octet-stream");
-        self.answer(&path, request.timeout(Duration::from_secs(90)).body(content)).await.map(drop)
+        self.execute(&path, request.timeout(Duration::from_secs(90)).body(content)).await.map(drop)
     }
 
-    /// `DELETE /projects/{project}`. `None`: nothing had to stop.
-    pub async fn remove_project(&self, project: &str, volumes: bool) -> Begun {
+    /// `DELETE /projects/{project}`. Returns `None` if no service had to be stopped.
+    pub async fn remove_project(&self, project: &str, volumes: bool) -> DeploymentResult {
         let path = format!("{}?volumes={volumes}", project_path(project));
-        self.begun((Method::DELETE, &path), None::<&()>).await
+        self.request_deployment((Method::DELETE, &path), None::<&()>).await
     }
 
     /// `GET /deployments`.
@@ -284,8 +285,9 @@ impl Client {
     }
 
     /// `POST /projects/{project}/image-updates`.
-    pub async fn update_images(&self, project: &str, update: &UpdateImages) -> Begun {
-        self.begun((Method::POST, &(project_path(project) + "/image-updates")), Some(update)).await
+    pub async fn update_images(&self, project: &str, update: &UpdateImages) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(project_path(project) + "/image-updates")), Some(update))
+            .await
     }
 
     /// `GET /app-telemetry`.
@@ -313,34 +315,38 @@ impl Client {
         self.get(&(service_path(project, service) + "/releases")).await
     }
 
-    /// `POST /services/{project}/{service}/rollback`. `None`: it runs that release already.
-    pub async fn roll_back(&self, project: &str, service: &str, to: &Rollback) -> Begun {
-        self.begun((Method::POST, &(service_path(project, service) + "/rollback")), Some(to)).await
+    /// `POST /services/{project}/{service}/rollback`. Returns `None` if the service already runs that release.
+    pub async fn roll_back(&self, project: &str, service: &str, to: &Rollback) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/rollback")), Some(to))
+            .await
     }
 
-    /// `POST /services/{project}/{service}/scale`. `None`: it has that many already.
-    pub async fn scale(&self, project: &str, service: &str, to: Scale) -> Begun {
-        self.begun((Method::POST, &(service_path(project, service) + "/scale")), Some(&to)).await
+    /// `POST /services/{project}/{service}/scale`. Returns `None` if the replica count is unchanged.
+    pub async fn scale(&self, project: &str, service: &str, to: Scale) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/scale")), Some(&to)).await
     }
 
     /// `POST /services/{project}/{service}/restart`.
-    pub async fn restart_service(&self, project: &str, service: &str) -> Begun {
-        self.begun((Method::POST, &(service_path(project, service) + "/restart")), None::<&()>).await
+    pub async fn restart_service(&self, project: &str, service: &str) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/restart")), None::<&()>)
+            .await
     }
 
-    /// `POST /services/{project}/{service}/stop`. `None`: it is stopped already.
-    pub async fn stop_service(&self, project: &str, service: &str) -> Begun {
-        self.begun((Method::POST, &(service_path(project, service) + "/stop")), None::<&()>).await
+    /// `POST /services/{project}/{service}/stop`. Returns `None` if the service is already stopped.
+    pub async fn stop_service(&self, project: &str, service: &str) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/stop")), None::<&()>)
+            .await
     }
 
-    /// `POST /services/{project}/{service}/start`. `None`: it is not stopped.
-    pub async fn start_service(&self, project: &str, service: &str) -> Begun {
-        self.begun((Method::POST, &(service_path(project, service) + "/start")), None::<&()>).await
+    /// `POST /services/{project}/{service}/start`. Returns `None` if the service is not stopped.
+    pub async fn start_service(&self, project: &str, service: &str) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/start")), None::<&()>)
+            .await
     }
 
     /// `DELETE /services/{project}/{service}`.
-    pub async fn remove_service(&self, project: &str, service: &str) -> Begun {
-        self.begun((Method::DELETE, &service_path(project, service)), None::<&()>).await
+    pub async fn remove_service(&self, project: &str, service: &str) -> DeploymentResult {
+        self.request_deployment((Method::DELETE, &service_path(project, service)), None::<&()>).await
     }
 
     /// `GET /services/{project}/{service}/logs`.
@@ -348,7 +354,7 @@ impl Client {
         self.get(&log_path(project, service, query, None)).await
     }
 
-    /// The same with `follow`: the last lines, and then those that come.
+    /// `GET /services/{project}/{service}/logs` with `follow`: returns the most recent lines, then streams new ones.
     pub async fn follow_logs(
         &self,
         project: &str,
@@ -357,11 +363,11 @@ impl Client {
     ) -> Result<LogStream, ClientError> {
         let path = log_path(project, service, query, Some("true".to_owned()));
         let request = self.request(Method::GET, &path).header("accept", "application/x-ndjson");
-        // Without an answer within this time the server is not there; what follows may take for ever.
-        let answer = tokio::time::timeout(SILENCE, self.answer(&path, request)).await;
-        let late = || self.unexpected(&path, "timed out".to_owned());
-        let response = answer.map_err(|_| late())??;
-        Ok(LogStream { response, rest: Vec::new(), ready: VecDeque::new() })
+        // Only the response headers have a deadline; the body may stream indefinitely.
+        let result = tokio::time::timeout(IDLE_TIMEOUT, self.execute(&path, request)).await;
+        let timed_out = || self.unexpected(&path, "timed out".to_owned());
+        let response = result.map_err(|_| timed_out())??;
+        Ok(LogStream { response, buffer: Vec::new(), ready: VecDeque::new() })
     }
 
     /// `GET /projects/{project}/secrets`.
@@ -394,7 +400,11 @@ impl Client {
         self.delete(&format!("/registries/{}", path_part(registry))).await
     }
 
-    async fn begun<B: serde::Serialize>(&self, call: (Method, &str), body: Option<&B>) -> Begun {
+    async fn request_deployment<B: serde::Serialize>(
+        &self,
+        call: (Method, &str),
+        body: Option<&B>,
+    ) -> DeploymentResult {
         self.exchange(call, None, body).await.map(|answer| answer.value)
     }
 

@@ -1,4 +1,4 @@
-//! Calls about jobs, and about the tasks that builds and jobs run as.
+//! Client methods for jobs and for the tasks that run builds and jobs.
 
 use reqwest::Method;
 

@@ -1,4 +1,4 @@
-//! Calls about labels, ephemeral agents and saved views.
+//! Client methods for labels, ephemeral agents and saved views.
 
 use reqwest::Method;
 
@@ -19,7 +19,7 @@ impl Client {
         self.send(Method::POST, "/labels", Some(change)).await
     }
 
-    /// `GET /tokens`, with what each token gives to its agents.
+    /// `GET /tokens`, including the settings that each token applies to its agents.
     pub async fn agent_tokens(&self) -> Result<AgentTokenList, ClientError> {
         self.get("/tokens").await
     }
@@ -30,8 +30,8 @@ impl Client {
     }
 
     /// `POST /agents/forget`.
-    pub async fn forget_agents(&self, which: &ForgetAgents) -> Result<ForgottenAgents, ClientError> {
-        self.send(Method::POST, "/agents/forget", Some(which)).await
+    pub async fn forget_agents(&self, request: &ForgetAgents) -> Result<ForgottenAgents, ClientError> {
+        self.send(Method::POST, "/agents/forget", Some(request)).await
     }
 
     /// `GET /views`.

@@ -1,11 +1,11 @@
-//! What a trace may show: bodies of requests and answers without what is secret in them.
+//! Masks secrets in traced request and response bodies.
 
 use serde_json::Value;
 
-/// Fields with a secret in them; `command` holds the join token.
-const SECRET: [&str; 7] = ["password", "token", "csrf", "current", "new", "content", "command"];
-/// Fields whose values are secrets each: they came from the environment and from files of whoever deploys.
-const SECRETS: [&str; 4] = ["variables", "env_files", "secret_files", "config_files"];
+/// Fields that contain a secret. `command` includes the join token.
+const SECRET_FIELDS: [&str; 7] = ["password", "token", "csrf", "current", "new", "content", "command"];
+/// Map fields whose values are all secret, because they come from the deploying user's environment and files.
+const SECRET_MAP_FIELDS: [&str; 4] = ["variables", "env_files", "secret_files", "config_files"];
 
 /// JSON with the values of secret fields replaced.
 pub(super) fn masked(json: &str) -> String {
@@ -21,7 +21,7 @@ pub(super) fn masked(json: &str) -> String {
 fn mask(value: &mut Value) {
     match value {
         Value::Object(fields) => {
-            // A Compose file: passwords often stand in it.
+            // Compose files often contain passwords.
             let is_file = fields.len() == 2 && fields.contains_key("name");
             let is_webhook = fields.contains_key("events");
             let is_variable = fields.contains_key("updated_by");
@@ -34,8 +34,8 @@ fn mask(value: &mut Value) {
                         *value = "***".into();
                     }
                     ("text", Value::String(_)) if is_file => *value = "***".into(),
-                    (name, Value::String(_)) if SECRET.contains(&name) => *value = "***".into(),
-                    (name, Value::Object(inner)) if SECRETS.contains(&name) => {
+                    (name, Value::String(_)) if SECRET_FIELDS.contains(&name) => *value = "***".into(),
+                    (name, Value::Object(inner)) if SECRET_MAP_FIELDS.contains(&name) => {
                         inner.values_mut().for_each(|value| *value = "***".into());
                     }
                     (_, value) => mask(value),
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_masked_in_a_trace_wherever_they_stand() {
+    fn masks_secrets_at_any_depth() {
         let text = masked(r#"{"username":"a","password":"p","items":[{"token":"t","id":1}],"token":null}"#);
         assert_eq!(
             text,
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_along_with_compose_files_is_masked_and_so_are_they() {
+    fn masks_compose_files_and_their_inputs() {
         let text = masked(
             r#"{"files":[{"name":"compose.yaml","text":"PASSWORD: hunter2"}],"variables":{"A":"hunter2"},"env_files":{".env":"hunter2"},
                "secret_files":{"s":"hunter2"},"config_files":{"c":"hunter2"},"message":"why"}"#,

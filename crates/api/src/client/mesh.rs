@@ -1,4 +1,4 @@
-//! Calls about the mesh.
+//! Client methods for the mesh.
 
 use reqwest::Method;
 

@@ -1,17 +1,17 @@
-//! Paths and queries of requests: whatever a user typed stays within its part.
+//! Builds request paths and query strings, escaping user input.
 
-/// A path with those parameters that are there.
+/// Appends the parameters that have a value to `path`.
 pub(crate) fn with_query(path: &str, parameters: &[(&str, Option<String>)]) -> String {
-    let given = parameters
+    let pairs = parameters
         .iter()
         .filter_map(|(name, value)| value.as_ref().map(|value| format!("{name}={}", path_part(value))));
-    match given.collect::<Vec<_>>().join("&") {
+    match pairs.collect::<Vec<_>>().join("&") {
         query if query.is_empty() => path.to_owned(),
         query => format!("{path}?{query}"),
     }
 }
 
-/// What a user typed as a path segment or a query value: whatever could end it is percent-encoded.
+/// Percent-encodes user input for use as a path segment or query value.
 pub(crate) fn path_part(text: &str) -> String {
     let mut part = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_has_only_what_is_given() {
+    fn query_omits_unset_parameters() {
         assert_eq!(with_query("/a", &[("x", None)]), "/a");
         let parameters = [("x", Some("1&2".to_owned())), ("y", None), ("z", Some(String::new()))];
         assert_eq!(with_query("/a", &parameters), "/a?x=1%262&z=");

@@ -1,4 +1,4 @@
-//! Calls about users and API tokens, with their scopes.
+//! Client methods for users and API tokens, with their scopes.
 
 use reqwest::Method;
 

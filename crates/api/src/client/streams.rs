@@ -13,10 +13,10 @@ use super::{Client, ClientError, path_part, unreachable};
 use crate::problem::Problem;
 use crate::streams::{MAX_MESSAGE, STDERR, StreamEvent, StreamRequest};
 
-/// The server sends a keep-alive every few seconds; after this much silence it is considered lost.
-const SILENCE: Duration = Duration::from_secs(60);
+/// Idle timeout after which the connection is considered lost. The server sends a keep-alive every few seconds.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// RFC 6455 asks for a nonce so that caches cannot replay a handshake; responses to this route are never cached.
-const KEY: &str = "bXVzdGVyLXN0cmVhbS12MQ==";
+const WEBSOCKET_KEY: &str = "bXVzdGVyLXN0cmVhbS12MQ==";
 
 /// An open stream.
 pub struct OpenStream {
@@ -39,7 +39,7 @@ pub struct StreamOutput {
     url: String,
 }
 
-/// What a stream delivers.
+/// An item received from a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Received {
@@ -65,12 +65,12 @@ impl Client {
                 .header("connection", "upgrade")
                 .header("upgrade", "websocket")
                 .header("sec-websocket-version", "13")
-                .header("sec-websocket-key", KEY)
-                .timeout(SILENCE)
+                .header("sec-websocket-key", WEBSOCKET_KEY)
+                .timeout(IDLE_TIMEOUT)
         };
         let response = handshake().send().await.map_err(|error| unreachable(&self.base, &error))?;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            self.answer(&path, handshake()).await?;
+            self.execute(&path, handshake()).await?;
             return Err(self.unexpected(&path, "the WebSocket upgrade was not accepted".to_owned()));
         }
         let io = response.upgrade().await.map_err(|error| unreachable(&self.base, &error))?;
@@ -108,7 +108,7 @@ impl StreamOutput {
     /// The next output or event. The server's `error` and a lost connection are errors.
     pub async fn next(&mut self) -> Result<Received, ClientError> {
         loop {
-            let frame = tokio::time::timeout(SILENCE, self.frames.next()).await.ok().flatten();
+            let frame = tokio::time::timeout(IDLE_TIMEOUT, self.frames.next()).await.ok().flatten();
             let Some(frame) = frame.filter(|frame| frame.opcode() != OpCode::Close) else {
                 let reason = "the connection was lost".to_owned();
                 return Err(ClientError::Unreachable { url: self.url.clone(), reason });
@@ -120,7 +120,7 @@ impl StreamOutput {
                 (OpCode::Text, _) => match serde_json::from_slice(payload) {
                     Ok(StreamEvent::Error { status, message }) => return Err(problem(status, message)),
                     Ok(event) => return Ok(Received::Event(event)),
-                    // An event of a later version.
+                    // Ignore unknown events from newer servers.
                     Err(_) => {}
                 },
                 _ => {}

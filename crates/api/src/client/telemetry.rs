@@ -1,4 +1,4 @@
-//! Calls about staged rollouts and Collector pipelines.
+//! Client methods for staged rollouts and Collector pipelines.
 
 use reqwest::Method;
 

@@ -1,34 +1,33 @@
-//! Which servers a client believes: those that the system's roots vouch for, or the one whose certificate
-//! authority (or own certificate) has a pinned public key. A pin is SHA-256 over the SPKI, so it outlives
-//! the renewal of a certificate.
+//! TLS server verification, using either the system roots or a pinned public key of the server's CA or leaf
+//! certificate. A pin is the SHA-256 of the SPKI, so it survives certificate renewal.
 
 use std::sync::{Arc, Mutex};
 
-use outbound::trust::{self, Authorities, Judge, Shown, spki_sha256};
+use outbound::trust::{self, PresentedChain, TrustPolicy, TrustedRoots, spki_sha256};
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
 
-/// Whom to believe.
+/// How the server's certificate is verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Trust {
-    /// The roots of the operating system.
+    /// Use the operating system's root certificates.
     System,
     /// A certificate in the server's chain has a public key with this SHA-256.
     Pinned([u8; 32]),
 }
 
 impl Trust {
-    /// The TLS settings, or `None` for the ones that reqwest makes of the system's roots.
+    /// Returns the TLS configuration, or `None` to use reqwest's default with the system roots.
     pub(super) fn tls(&self) -> Result<Option<ClientConfig>, Error> {
         match self {
             Self::System => Ok(None),
-            Self::Pinned(pin) => Ok(Some(trust::client(Pinned(*pin))?.with_no_client_auth())),
+            Self::Pinned(pin) => Ok(Some(trust::client(PinVerifier(*pin))?.with_no_client_auth())),
         }
     }
 }
 
-/// The public keys (SPKI, SHA-256) that the server at `host:port` shows, leaf first. Nothing is verified:
-/// this is what a person compares with the fingerprint that the server printed.
+/// Returns the SPKI SHA-256 hashes of the certificates that `host:port` presents, leaf first. Nothing is verified: the
+/// user compares them with the fingerprint that the server printed.
 pub async fn presented_keys(host: &str, port: u16) -> std::io::Result<Vec<[u8; 32]>> {
     let recorder = Recorder::default();
     let config = trust::client(recorder.clone()).map_err(std::io::Error::other)?.with_no_client_auth();
@@ -40,34 +39,33 @@ pub async fn presented_keys(host: &str, port: u16) -> std::io::Result<Vec<[u8; 3
     Ok(keys)
 }
 
-/// The chain must lead to the certificate with the pinned key, and the name must fit, exactly as if that
-/// certificate were the only root.
+/// Verifies the chain and the server name as if the certificate with the pinned key were the only root.
 #[derive(Debug)]
-struct Pinned([u8; 32]);
+struct PinVerifier([u8; 32]);
 
-impl Judge for Pinned {
-    fn judge(&self, shown: &Shown<'_>) -> Result<(), Error> {
-        if spki_sha256(shown.leaf) == Some(self.0) {
-            // The very key was pinned: there is no authority to ask about its name.
+impl TrustPolicy for PinVerifier {
+    fn verify_chain(&self, presented: &PresentedChain<'_>) -> Result<(), Error> {
+        if spki_sha256(presented.leaf) == Some(self.0) {
+            // The leaf key itself is pinned, so there is no CA to verify the name against.
             return Ok(());
         }
         let mut roots = RootCertStore::empty();
-        trust::add_pinned(&mut roots, &[self.0], shown.intermediates)?;
+        trust::add_pinned(&mut roots, &[self.0], presented.intermediates)?;
         if roots.is_empty() {
             return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
         }
-        Authorities::new(roots)?.vouch(shown)
+        TrustedRoots::new(roots)?.verify(presented)
     }
 }
 
-/// Believes everyone and remembers whom: only for showing fingerprints, never for a request.
+/// Accepts any certificate and records its keys. Only for displaying fingerprints, never for requests.
 #[derive(Debug, Default, Clone)]
 struct Recorder(Arc<Mutex<Vec<[u8; 32]>>>);
 
-impl Judge for Recorder {
-    fn judge(&self, shown: &Shown<'_>) -> Result<(), Error> {
+impl TrustPolicy for Recorder {
+    fn verify_chain(&self, presented: &PresentedChain<'_>) -> Result<(), Error> {
         if let Ok(mut keys) = self.0.lock() {
-            *keys = shown.chain().filter_map(spki_sha256).collect();
+            *keys = presented.chain().filter_map(spki_sha256).collect();
         }
         Ok(())
     }

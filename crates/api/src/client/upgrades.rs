@@ -1,4 +1,4 @@
-//! Calls about host agent upgrades.
+//! Client methods for host agent upgrades.
 
 use reqwest::Method;
 
@@ -11,7 +11,7 @@ impl Client {
         let path = format!("/agent-binaries/{}", path_part(sha256));
         let body = reqwest::Body::wrap_stream(tokio_util::io::ReaderStream::with_capacity(file, 256 << 10));
         let request = self.request(Method::PUT, &path).header("content-type", "application/octet-stream");
-        self.answer(&path, request.body(body)).await.map(drop)
+        self.execute(&path, request.body(body)).await.map(drop)
     }
 
     /// `POST /host-upgrades`.

@@ -1,4 +1,4 @@
-//! Calls about webhooks.
+//! Client methods for webhooks.
 
 use reqwest::Method;
 

@@ -1,4 +1,4 @@
-//! /api/v1/ingress/dns-provider: where the server publishes the TXT records of ACME's DNS-01 challenge.
+//! /api/v1/ingress/dns-provider: the DNS provider that publishes TXT records for ACME DNS-01 challenges.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -23,7 +23,7 @@ pub struct DomainRules {
     pub name: String,
     /// Path prefix; `/` for all paths.
     pub path: String,
-    /// Whether the kinds of rule that are not set here come from shorter paths and the wildcard.
+    /// Whether rule types that are not set here are inherited from shorter paths and the wildcard.
     pub inherit: bool,
     /// The URL that requests are redirected to, with their path and query appended.
     #[schema(required)]
@@ -37,7 +37,7 @@ pub struct DomainRules {
     pub forward_auth: Option<ForwardAuth>,
     /// Headers that are set on responses. An empty value removes the header.
     pub headers: BTreeMap<String, String>,
-    /// Where the rules are not in force, or do not work as intended.
+    /// Warnings about rules that are not enforced or do not work as intended.
     pub warnings: Vec<String>,
 }
 
@@ -56,7 +56,7 @@ pub struct ForwardAuth {
     /// Headers of its response that are passed to the application. Clients cannot send them.
     #[serde(default)]
     pub copy_headers: Vec<String>,
-    /// Where a browser goes after status 401, with the requested URL in the parameter `rd`.
+    /// Sign-in URL that browsers are redirected to on status 401, with the requested URL in the parameter `rd`.
     #[serde(default)]
     pub sign_in: Option<String>,
 }
@@ -66,7 +66,7 @@ pub struct ForwardAuth {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct DomainRulesChange {
-    /// Whether the kinds of rule that are not set here come from shorter paths and the wildcard. At first `true`.
+    /// Whether rule types that are not set here are inherited from shorter paths and the wildcard. Initially `true`.
     pub inherit: Option<bool>,
     /// A DNS name or URL.
     pub redirect: Option<String>,

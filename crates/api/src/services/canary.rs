@@ -21,7 +21,7 @@ pub struct CanaryStage {
     pub service: String,
     /// The new release's share.
     pub percent: u8,
-    /// Its state.
+    /// Stage state.
     #[schema(value_type = states::CanaryState)]
     pub state: String,
     /// RFC 3339.
@@ -40,9 +40,9 @@ pub struct CanaryStage {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct ReleaseTraffic {
-    /// Their number.
+    /// Number of requests.
     pub requests: u64,
-    /// Those with a 5xx status, or without a response from the first replica that was tried.
+    /// Number of requests with a 5xx status, or without a response from the first replica that was tried.
     pub errors: u64,
     /// An upper bound of the 95th percentile of the time to the response headers.
     #[schema(required)]

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use crate::states;
 
-/// Where a source's files are and what they hold.
+/// The location and kind of a source's files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -27,7 +27,7 @@ pub struct SourceSettings {
     pub files: Vec<String>,
     /// Compose profiles to enable.
     pub profiles: Vec<String>,
-    /// How often to look for a new commit, 5 to 86400; 0 relies on the push hook. Default: 60.
+    /// Polling interval for new commits, 5 to 86400 seconds; 0 relies on the push hook. Default: 60.
     pub poll_seconds: u32,
     /// The user name that goes with the token. Default: `git`.
     pub username: Option<String>,
@@ -83,7 +83,7 @@ impl fmt::Debug for SetSource {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct Source {
-    /// Its name.
+    /// Source name.
     pub name: String,
     /// Its settings.
     pub settings: SourceSettings,
@@ -91,7 +91,7 @@ pub struct Source {
     /// (by someone else's deployment or rollout).
     #[schema(value_type = states::SourceState)]
     pub state: String,
-    /// The commit that `state` is about.
+    /// The commit that `state` refers to.
     #[schema(required)]
     pub commit: Option<String>,
     /// The first line of its message.
@@ -109,7 +109,7 @@ pub struct Source {
     pub deployment: Option<String>,
     /// The assignments that the commit describes.
     pub assignments: Vec<String>,
-    /// When the repository last answered since this server started, RFC 3339.
+    /// Time of the last successful repository check since this server started, RFC 3339.
     #[schema(required)]
     pub checked_at: Option<String>,
     /// Where the Git server should send push events.
@@ -146,6 +146,6 @@ pub struct SourceList {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ApproveCommit {
-    /// The full ID of the commit that waits.
+    /// The full ID of the commit that is awaiting approval.
     pub commit: String,
 }

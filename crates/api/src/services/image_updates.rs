@@ -1,4 +1,4 @@
-//! Image tags that have moved.
+//! Image updates: tags that point to a newer digest than the one deployed.
 
 use std::collections::BTreeMap;
 

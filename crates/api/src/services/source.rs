@@ -1,4 +1,4 @@
-//! What a project was deployed from, its variables, and deploying it again.
+//! A project's stored source, its variables, and redeployment.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,8 +17,8 @@ pub struct ProjectSource {
     /// The deployment that these files started; `null` if they changed no service.
     #[schema(required)]
     pub deployment: Option<String>,
-    /// False if an older version deployed it. Only the text of the Compose files is known then, which is not enough
-    /// to redeploy.
+    /// False if an older server version deployed it. In that case only the Compose files are stored, which is not
+    /// enough to redeploy.
     pub complete: bool,
     /// Compose files; later files override earlier ones.
     pub files: Vec<TextFile>,
@@ -59,7 +59,7 @@ pub struct ChangeVariables {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct ProjectVariable {
-    /// Its name.
+    /// Variable name.
     pub name: String,
     /// Its value; `null` for viewers.
     #[schema(required)]

@@ -22,7 +22,7 @@ pub struct AppTelemetry {
     pub projects: Vec<String>,
 }
 
-/// Body of `PATCH /app-telemetry`. What is omitted or `null` stays as it is.
+/// Body of `PATCH /app-telemetry`. Omitted or `null` fields are unchanged.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

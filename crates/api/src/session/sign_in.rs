@@ -87,7 +87,7 @@ pub struct SsoProvider {
     pub outage_limit: Option<String>,
 }
 
-/// What the members of a group may do. Body of `PUT /sign-in/groups`.
+/// The role and scope granted to a group's members. Body of `PUT /sign-in/groups`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SsoGroup {
@@ -198,7 +198,7 @@ pub struct RecoveryCodes {
     pub recovery_codes: Vec<String>,
 }
 
-/// Which CI jobs get an API token. Body of `POST /sign-in/ci-rules`.
+/// A rule that selects the CI jobs that can obtain an API token. Body of `POST /sign-in/ci-rules`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CiRule {

@@ -1,5 +1,5 @@
-//! What is measured on: a server, and this machine as its host, with an agent and a netd that were started here and
-//! whose files lie in a temporary folder. All of it ends with the value.
+//! The testbed: a server with this machine as its host, plus an agent and a netd whose files are in a temporary
+//! directory. Everything stops on drop.
 
 use std::{
     fs::File,
@@ -14,30 +14,30 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::api::{Api, Connection};
-use crate::process::{Process, held};
+use crate::process::{Process, kill_with_parent};
 use crate::server::Server;
 
 /// The project that is deployed.
 pub(super) const PROJECT: &str = "bench";
-const ONLINE_WITHIN: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(50);
+const ONLINE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A server with this machine as its only host.
-pub(super) struct Ground {
+pub(super) struct Testbed {
     agent: Child,
     netd: Child,
     api: Api,
-    places: Places,
+    paths: AgentPaths,
     _server: Server,
 }
 
-/// The agent's places, as its flags name them.
-struct Places {
+/// The paths that are passed to the agent as flags.
+struct AgentPaths {
     folder: PathBuf,
     docker: PathBuf,
 }
 
-impl Places {
+impl AgentPaths {
     fn flags(&self) -> Vec<String> {
         let at = |flag: &str, path: &Path| format!("--{flag}={}", path.display());
         vec![
@@ -56,84 +56,85 @@ impl Places {
 
     fn start(&self, verb: &str) -> anyhow::Result<Child> {
         let log = File::create(self.folder.join(format!("{verb}.log")))?;
-        let mut command = held(&self.command(verb)?)?;
+        let mut command = kill_with_parent(&self.command(verb)?)?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         command.spawn().context("cannot start the agent")
     }
 }
 
-impl Ground {
-    /// Starts all of it. `docker`: what the agent takes for its engine.
+impl Testbed {
+    /// Joins this machine to `server` and starts the agent and netd. `docker` is the engine socket for the agent.
     pub(super) async fn start(server: Server, docker: PathBuf) -> anyhow::Result<Self> {
         let (console, password) = server.api.as_ref().context("the server has no API")?;
         let api = Api::log_in(console, password, server.ca.as_deref()).await?;
-        let mut asking = Connection::open(api.target().clone()).await?;
-        let made = asking.call("POST", "/api/v1/join-tokens", json!({ "host_name": "bench" })).await?;
-        let token = made["token"].as_str().context("the join token response has no secret")?;
-        let places = Places { folder: server.folder().join("agent"), docker };
-        std::fs::create_dir(&places.folder)?;
-        join(&places, console, server.ca.as_deref(), token)?;
-        let (netd, agent) = (places.start("netd")?, places.start("run")?);
-        let ground = Self { agent, netd, api, places, _server: server };
-        ground.until_online().await?;
-        Ok(ground)
+        let mut connection = Connection::open(api.target().clone()).await?;
+        let created = connection.call("POST", "/api/v1/join-tokens", json!({ "host_name": "bench" })).await?;
+        let token = created["token"].as_str().context("the join token response has no secret")?;
+        let paths = AgentPaths { folder: server.folder().join("agent"), docker };
+        std::fs::create_dir(&paths.folder)?;
+        join(&paths, console, server.ca.as_deref(), token)?;
+        let (netd, agent) = (paths.start("netd")?, paths.start("run")?);
+        let testbed = Self { agent, netd, api, paths, _server: server };
+        testbed.until_online().await?;
+        Ok(testbed)
     }
 
-    pub(super) async fn ask(&self) -> anyhow::Result<Connection> {
+    pub(super) async fn connect(&self) -> anyhow::Result<Connection> {
         Connection::open(self.api.target().clone()).await
     }
 
-    /// The agent, and netd.
+    /// The agent and netd processes.
     pub(super) fn processes(&self) -> anyhow::Result<[Process; 2]> {
         Ok([Process::new(self.agent.id())?, Process::new(self.netd.id())?])
     }
 
-    /// The folders that the agent and netd write to.
+    /// The directory that the agent and netd write to.
     pub(super) fn folder(&self) -> &Path {
-        &self.places.folder
+        &self.paths.folder
     }
 
-    /// Deploys a Compose file; the number of the deployment.
-    pub(super) async fn deploy(&self, asking: &mut Connection, compose: &str) -> anyhow::Result<String> {
-        asking.deploy(PROJECT, compose).await
+    /// Deploys a Compose file and returns the deployment's ID.
+    pub(super) async fn deploy(&self, connection: &mut Connection, compose: &str) -> anyhow::Result<String> {
+        connection.deploy(PROJECT, compose).await
     }
 
-    /// Waits until a deployment is over, and well.
+    /// Waits until a deployment has succeeded.
     pub(super) async fn until_done(
         &self,
-        asking: &mut Connection,
+        connection: &mut Connection,
         id: &str,
         within: Duration,
     ) -> anyhow::Result<()> {
-        asking.until_done(id, within).await.with_context(|| format!("agent output: {}", self.said()))
+        connection.until_done(id, within).await.with_context(|| format!("agent output: {}", self.log_tail()))
     }
 
-    /// Takes this machine's containers, networks and rules away again. What carries the engine's socket goes on meanwhile.
+    /// Removes the containers, networks and firewall rules from this machine. Async, so that the engine socket proxy
+    /// keeps running.
     pub(super) async fn leave(mut self) -> anyhow::Result<()> {
         self.stop();
-        let mut command = tokio::process::Command::from(self.places.command("leave")?);
-        let done = command.args(["--remove-containers", "--yes"]).output().await?;
-        ensure!(done.status.success(), "agent leave: {}", String::from_utf8_lossy(&done.stderr));
+        let mut command = tokio::process::Command::from(self.paths.command("leave")?);
+        let output = command.args(["--remove-containers", "--yes"]).output().await?;
+        ensure!(output.status.success(), "agent leave: {}", String::from_utf8_lossy(&output.stderr));
         Ok(())
     }
 
     async fn until_online(&self) -> anyhow::Result<()> {
-        let mut asking = self.ask().await?;
-        let end = Instant::now() + ONLINE_WITHIN;
+        let mut connection = self.connect().await?;
+        let end = Instant::now() + ONLINE_TIMEOUT;
         loop {
-            let hosts = asking.call("GET", "/api/v1/hosts", Value::Null).await?;
+            let hosts = connection.call("GET", "/api/v1/hosts", Value::Null).await?;
             let host = &hosts["items"][0];
             if host["state"] == "online" && host["engine"].is_string() {
                 return Ok(());
             }
-            ensure!(Instant::now() < end, "the agent did not connect: {host}; {}", self.said());
-            sleep(LOOK).await;
+            ensure!(Instant::now() < end, "the agent did not connect: {host}; {}", self.log_tail());
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// The agent's last words.
-    fn said(&self) -> String {
-        let log = std::fs::read_to_string(self.places.folder.join("run.log")).unwrap_or_default();
+    /// The last lines of the agent's log.
+    fn log_tail(&self) -> String {
+        let log = std::fs::read_to_string(self.paths.folder.join("run.log")).unwrap_or_default();
         let lines: Vec<&str> = log.lines().rev().take(5).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
     }
@@ -146,14 +147,14 @@ impl Ground {
     }
 }
 
-impl Drop for Ground {
+impl Drop for Testbed {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
-fn join(places: &Places, console: &str, ca: Option<&Path>, token: &str) -> anyhow::Result<()> {
-    let mut command = places.command("join")?;
+fn join(paths: &AgentPaths, console: &str, ca: Option<&Path>, token: &str) -> anyhow::Result<()> {
+    let mut command = paths.command("join")?;
     command.args(["--server", console, "--token-stdin"]);
     if let Some(ca) = ca {
         command.arg("--ca-file").arg(ca);
@@ -162,7 +163,7 @@ fn join(places: &Places, console: &str, ca: Option<&Path>, token: &str) -> anyho
     if let Some(mut input) = child.stdin.take() {
         input.write_all(token.as_bytes())?;
     }
-    let done = child.wait_with_output()?;
-    ensure!(done.status.success(), "agent join: {}", String::from_utf8_lossy(&done.stderr));
+    let output = child.wait_with_output()?;
+    ensure!(output.status.success(), "agent join: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

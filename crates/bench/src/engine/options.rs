@@ -1,32 +1,32 @@
-//! What a container was made with, as flags of `docker run`, so that the yardstick is given the same work.
+//! Converts a container's settings to `docker run` flags, so that the baseline does the same work.
 
 use anyhow::Context;
 use serde_json::Value;
 
-/// The flags that make containers like another one, each at an address of its own.
+/// `docker run` flags that clone a container, with a distinct address for each clone.
 #[derive(Debug, Default)]
-pub(super) struct Copy {
+pub(super) struct RunFlags {
     flags: Vec<String>,
-    /// The first three numbers of the network's addresses.
+    /// The first three octets of the network's addresses.
     block: String,
 }
 
-impl Copy {
-    /// Of a container as `docker inspect` shows it.
+impl RunFlags {
+    /// Builds the flags from `docker inspect` output.
     pub(super) fn of(container: &Value) -> anyhow::Result<Self> {
         let networks = container["NetworkSettings"]["Networks"].as_object();
-        let end =
+        let endpoint =
             networks.and_then(|networks| networks.values().next()).context("a container on no network")?;
         let (block, _) =
-            end["IPAddress"].as_str().and_then(|ip| ip.rsplit_once('.')).context("no address")?;
+            endpoint["IPAddress"].as_str().and_then(|ip| ip.rsplit_once('.')).context("no address")?;
         Ok(Self { flags: of_container(container), block: block.to_owned() })
     }
 
-    /// For the container of this turn. Its address comes from the end of the block, where no replica is yet: the engine
-    /// would give it one that Muster gives to the next replica.
-    pub(super) fn flags(&self, turn: u32) -> Vec<String> {
+    /// The flags for this round's container. Its address is taken from the end of the block, because the engine would
+    /// otherwise pick the one that Muster assigns to the next replica.
+    pub(super) fn flags(&self, round: u32) -> Vec<String> {
         let mut flags = self.flags.clone();
-        flags.push(format!("--ip={}.{}", self.block, 254_u32.saturating_sub(turn)));
+        flags.push(format!("--ip={}.{}", self.block, 254_u32.saturating_sub(round)));
         flags
     }
 }
@@ -78,6 +78,6 @@ mod tests {
         });
         let expected = "--network=n --restart=unless-stopped --log-driver=local --log-opt=max-size=1m \
             --label=copy.muster.kind=replica --dns=10.0.0.1 --env=A=b --init=true --ip=10.208.7.251";
-        assert_eq!(Copy::of(&container).unwrap().flags(3).join(" "), expected);
+        assert_eq!(RunFlags::of(&container).unwrap().flags(3).join(" "), expected);
     }
 }

@@ -1,4 +1,5 @@
-//! Stands between the agent and its engine's socket, and counts what the agent asks for. Answers pass unread.
+//! A proxy between the agent and the engine socket that counts the agent's requests. Responses are forwarded without
+//! parsing.
 
 use std::{
     collections::BTreeMap,
@@ -13,10 +14,10 @@ use tokio::{
     task::JoinSet,
 };
 
-/// Requests by method and path, without the version and with `*` for names.
+/// Request counts by method and path, without the API version and with `*` for names.
 pub(super) type Calls = BTreeMap<String, u64>;
 
-/// A proxy, until it is dropped.
+/// A running proxy. Stops on drop.
 pub(super) struct Proxy {
     calls: Arc<Mutex<Calls>>,
     _serving: JoinSet<()>,
@@ -33,49 +34,49 @@ impl Proxy {
             let mut connections = JoinSet::new();
             while let Ok((agent, _)) = listener.accept().await {
                 let (engine, calls) = (engine.clone(), counted.clone());
-                connections.spawn(async move { drop(carry(agent, &engine, &calls).await) });
+                connections.spawn(async move { drop(forward(agent, &engine, &calls).await) });
                 while connections.try_join_next().is_some() {}
             }
         });
         Ok(Self { calls, _serving: serving })
     }
 
-    /// What was asked for so far.
+    /// The requests counted so far.
     pub(super) fn calls(&self) -> Calls {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-async fn carry(agent: UnixStream, engine: &Path, calls: &Mutex<Calls>) -> io::Result<()> {
+async fn forward(agent: UnixStream, engine: &Path, calls: &Mutex<Calls>) -> io::Result<()> {
     let engine = UnixStream::connect(engine).await?;
-    let (mut asked, mut answered) = agent.into_split();
-    let (mut answers, mut asks) = engine.into_split();
-    let back = async { tokio::io::copy(&mut answers, &mut answered).await.map(drop) };
-    let forth = async {
+    let (mut agent_read, mut agent_write) = agent.into_split();
+    let (mut engine_read, mut engine_write) = engine.into_split();
+    let responses = async { tokio::io::copy(&mut engine_read, &mut agent_write).await.map(drop) };
+    let upstream = async {
         let (mut bytes, mut requests) = (vec![0; 16 * 1024], Requests::default());
         loop {
-            let count = asked.read(&mut bytes).await?;
+            let count = agent_read.read(&mut bytes).await?;
             if count == 0 {
                 return Ok(());
             }
             for call in requests.read(&bytes[..count]) {
                 *calls.lock().unwrap_or_else(PoisonError::into_inner).entry(call).or_default() += 1;
             }
-            asks.write_all(&bytes[..count]).await?;
+            engine_write.write_all(&bytes[..count]).await?;
         }
     };
-    // Whichever side ends first ends the other.
+    // When either direction ends, close both.
     tokio::select! {
-        ended = back => ended,
-        ended = forth => ended,
+        ended = responses => ended,
+        ended = upstream => ended,
     }
 }
 
-/// Finds the requests in a stream of them. Bodies have a length; the agent sends none in chunks.
+/// Parses requests from a byte stream. Bodies have a Content-Length; the agent never uses chunked encoding.
 #[derive(Debug, Default)]
 struct Requests {
     head: Vec<u8>,
-    /// Bytes of a body that are still to come.
+    /// Remaining bytes of the current body.
     body: usize,
 }
 
@@ -115,11 +116,11 @@ fn name(line: &str) -> String {
     let path = path.split('?').next().unwrap_or_default();
     let parts: Vec<&str> =
         path.split('/').filter(|part| !part.is_empty() && !part.starts_with("v1.")).collect();
-    let named = |(place, part): (usize, &&str)| {
-        let of_all = matches!(*part, "json" | "create" | "load" | "prune");
-        if place == 1 && !of_all { "*".to_owned() } else { (*part).to_owned() }
+    let normalize = |(index, part): (usize, &&str)| {
+        let is_collection = matches!(*part, "json" | "create" | "load" | "prune");
+        if index == 1 && !is_collection { "*".to_owned() } else { (*part).to_owned() }
     };
-    let path: Vec<String> = parts.iter().enumerate().map(named).collect();
+    let path: Vec<String> = parts.iter().enumerate().map(normalize).collect();
     format!("{method} /{}", path.join("/"))
 }
 
@@ -128,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_found_however_they_arrive() {
+    fn requests_are_parsed_across_any_read_boundaries() {
         let stream = b"GET /v1.41/containers/json?all=true HTTP/1.1\r\nHost: x\r\n\r\n\
             POST /v1.41/containers/create?name=a HTTP/1.1\r\nContent-Length: 4\r\n\r\n\r\n\r\n\
             POST /containers/abc/start HTTP/1.1\r\n\r\nGET /_ping HTTP/1.1\r\n\r\n";

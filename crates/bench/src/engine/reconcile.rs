@@ -1,5 +1,5 @@
-//! `muster bench reconcile`: two hundred replicas that sleep, and an agent that has nothing to do. What its passes cost,
-//! what it asks the engine for, and that it writes nothing.
+//! `muster bench reconcile`: an idle agent with 200 sleeping replicas. Measures the cost of its reconcile passes and
+//! its engine requests, and checks that it writes nothing.
 
 use std::{
     collections::BTreeMap,
@@ -13,52 +13,52 @@ use tokio::time::sleep;
 
 use super::{
     EngineArgs,
-    ground::Ground,
+    ground::Testbed,
     proxy::{Calls, Proxy},
 };
 use crate::limits::Limits;
 use crate::process::Process;
 use crate::server::Server;
 
-/// Milliseconds of processor time that a pass may take, everything else that the agent does in its time included.
-const CPU_MS: f64 = 50.0;
-/// For all replicas to be started.
-const START_WITHIN: Duration = Duration::from_secs(600);
-/// After the last of them the agent still looks at what it did: until it has been calm for so long.
-const CALM: Duration = Duration::from_secs(2);
-const CALM_LIMIT: Duration = Duration::from_secs(60);
-const LIST: &str = "GET /containers/json";
-/// On every tenth pass.
-const SELDOM: [&str; 2] = ["GET /networks", "GET /volumes"];
+/// Maximum CPU time per pass in milliseconds, including everything else that the agent does in that interval.
+const MAX_CPU_MS: f64 = 50.0;
+/// Timeout for starting all replicas.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
+/// The agent stays busy after the last replica starts, so wait until it has been idle for this long.
+const IDLE_PERIOD: Duration = Duration::from_secs(2);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const LIST_CONTAINERS: &str = "GET /containers/json";
+/// Requests made on every tenth pass.
+const PERIODIC_CALLS: [&str; 2] = ["GET /networks", "GET /volumes"];
 
-pub(super) async fn measured(args: &EngineArgs, replicas: u32, window: Duration) -> anyhow::Result<Limits> {
+pub(super) async fn measure(args: &EngineArgs, replicas: u32, window: Duration) -> anyhow::Result<Limits> {
     let server = Server::muster(&std::env::current_exe()?, true)?;
     let socket = server.folder().join("engine.sock");
     let proxy = Proxy::start(&socket, args.docker.clone())?;
-    let ground = Ground::start(server, socket).await?;
-    let mut asking = ground.ask().await?;
+    let testbed = Testbed::start(server, socket).await?;
+    let mut connection = testbed.connect().await?;
     let compose = format!(
         "services:\n  idle:\n    image: {}\n    command: [sleep, '1000000']\n    deploy: {{replicas: {replicas}}}\n",
         args.image
     );
-    let id = ground.deploy(&mut asking, &compose).await?;
-    ground.until_done(&mut asking, &id, START_WITHIN).await?;
-    let [agent, _] = ground.processes()?;
-    agent.quiet(CALM, CALM_LIMIT).await?;
-    let limits = watch(&ground, &proxy, window).await?;
-    ground.leave().await?;
+    let id = testbed.deploy(&mut connection, &compose).await?;
+    testbed.until_done(&mut connection, &id, START_TIMEOUT).await?;
+    let [agent, _] = testbed.processes()?;
+    agent.wait_until_idle(IDLE_PERIOD, IDLE_TIMEOUT).await?;
+    let limits = watch(&testbed, &proxy, window).await?;
+    testbed.leave().await?;
     Ok(limits)
 }
 
-async fn watch(ground: &Ground, proxy: &Proxy, window: Duration) -> anyhow::Result<Limits> {
-    let [agent, netd] = ground.processes()?;
-    let (calls, files) = (proxy.calls(), files(ground.folder())?);
-    let before = [used(agent)?, used(netd)?];
+async fn watch(testbed: &Testbed, proxy: &Proxy, window: Duration) -> anyhow::Result<Limits> {
+    let [agent, netd] = testbed.processes()?;
+    let (calls, files) = (proxy.calls(), files(testbed.folder())?);
+    let before = [cpu_millis(agent)?, cpu_millis(netd)?];
     sleep(window).await;
-    let after = [used(agent)?, used(netd)?];
+    let after = [cpu_millis(agent)?, cpu_millis(netd)?];
     let calls = since(&calls, proxy.calls());
-    let changed = changed(&files, &self::files(ground.folder())?);
-    let passes = calls.get(LIST).copied().unwrap_or(0);
+    let changed = changed(&files, &self::files(testbed.folder())?);
+    let passes = calls.get(LIST_CONTAINERS).copied().unwrap_or(0);
     ensure!(passes > 0, "no pass within {} s", window.as_secs());
     Ok(limits(passes, [after[0] - before[0], after[1] - before[1]], &calls, &changed))
 }
@@ -69,28 +69,41 @@ fn limits(passes: u64, cpu: [f64; 2], calls: &Calls, changed: &[PathBuf]) -> Lim
     };
     let each = |total: f64| total / passes as f64;
     let mut limits = Limits::default();
-    limits.tell("passes", passes as f64);
-    limits.hold("CPU time of agent, netd and their children per pass, ms", each(cpu[0] + cpu[1]), CPU_MS);
-    limits.tell("netd alone, ms", each(cpu[1]));
-    limits.hold("lists of containers per pass", each(count(&|call| call == LIST)), 1.0);
-    // One more than the tenth, as a window may begin with it.
-    let seldom = 2.0 * (passes as f64 / 10.0).ceil();
-    limits.hold("lists of networks and volumes", count(&|call| SELDOM.contains(&call)), seldom);
-    let others = |call: &str| call != LIST && !SELDOM.contains(&call) && call.starts_with("GET ");
-    limits.hold("other engine requests", count(&others), 0.0);
-    limits.hold("writes to the engine", count(&|call| !call.starts_with("GET ")), 0.0);
-    limits.hold("files written", changed.len() as f64, 0.0);
+    limits.record("passes", passes as f64);
+    limits.record_with_limit(
+        "CPU time of agent, netd and their children per pass, ms",
+        each(cpu[0] + cpu[1]),
+        MAX_CPU_MS,
+    );
+    limits.record("netd alone, ms", each(cpu[1]));
+    limits.record_with_limit(
+        "lists of containers per pass",
+        each(count(&|call| call == LIST_CONTAINERS)),
+        1.0,
+    );
+    // Round up, because the window may start with such a pass.
+    let max_periodic = 2.0 * (passes as f64 / 10.0).ceil();
+    limits.record_with_limit(
+        "lists of networks and volumes",
+        count(&|call| PERIODIC_CALLS.contains(&call)),
+        max_periodic,
+    );
+    let others =
+        |call: &str| call != LIST_CONTAINERS && !PERIODIC_CALLS.contains(&call) && call.starts_with("GET ");
+    limits.record_with_limit("other engine requests", count(&others), 0.0);
+    limits.record_with_limit("writes to the engine", count(&|call| !call.starts_with("GET ")), 0.0);
+    limits.record_with_limit("files written", changed.len() as f64, 0.0);
     for (call, count) in calls.iter().filter(|(call, _)| others(call) || !call.starts_with("GET ")) {
-        limits.tell(call, *count as f64);
+        limits.record(call, *count as f64);
     }
     for path in changed {
-        limits.tell(path.display().to_string(), 1.0);
+        limits.record(path.display().to_string(), 1.0);
     }
     limits
 }
 
-/// Milliseconds of a process and its ended children.
-fn used(process: Process) -> anyhow::Result<f64> {
+/// CPU time of a process and its exited children, in milliseconds.
+fn cpu_millis(process: Process) -> anyhow::Result<f64> {
     Ok((process.cpu()? + process.cpu_of_children()?).as_secs_f64() * 1e3)
 }
 
@@ -104,7 +117,7 @@ fn since(before: &Calls, mut now: Calls) -> Calls {
     now
 }
 
-/// Every file, with what changes when it is written or replaced. Logs are left out.
+/// Every file except logs, with the metadata that changes when it is written or replaced.
 fn files(folder: &Path) -> anyhow::Result<BTreeMap<PathBuf, (u64, i64, i64)>> {
     let mut found = BTreeMap::new();
     let mut folders = vec![folder.to_owned()];
@@ -123,7 +136,8 @@ fn files(folder: &Path) -> anyhow::Result<BTreeMap<PathBuf, (u64, i64, i64)>> {
 }
 
 fn changed<T: PartialEq>(before: &BTreeMap<PathBuf, T>, after: &BTreeMap<PathBuf, T>) -> Vec<PathBuf> {
-    let gone = before.keys().filter(|path| !after.contains_key(*path));
-    let new = after.iter().filter(|(path, what)| before.get(*path) != Some(what)).map(|(path, _)| path);
-    gone.chain(new).cloned().collect()
+    let removed = before.keys().filter(|path| !after.contains_key(*path));
+    let new =
+        after.iter().filter(|(path, metadata)| before.get(*path) != Some(metadata)).map(|(path, _)| path);
+    removed.chain(new).cloned().collect()
 }

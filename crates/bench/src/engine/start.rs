@@ -1,5 +1,5 @@
-//! `muster bench start`: how long it takes from a deployment's request until its container runs, beside `docker run -d`
-//! of the same image with the same options on the same engine, in turns.
+//! `muster bench start`: time from a deployment request to a running container, alternating with `docker run -d` of the
+//! same image and options on the same engine.
 
 use std::{
     process::Stdio,
@@ -16,87 +16,87 @@ use tokio::{
 
 use super::{
     EngineArgs,
-    ground::{Ground, PROJECT},
-    options::Copy,
+    ground::{PROJECT, Testbed},
+    options::RunFlags,
 };
 use crate::limits::Limits;
 use crate::server::Server;
 
-/// Nineteen deployments of twenty run within this time, in seconds.
-const WITHIN_S: f64 = 2.0;
-/// And within so many times what `docker run` takes.
-const RATIO: f64 = 1.2;
-const PATIENCE: Duration = Duration::from_secs(60);
-/// The label of a replica with its service's name.
-const SERVICE: &str = "muster.service_name";
-/// The label of a container that is the yardstick.
-const YARDSTICK: &str = "muster-bench";
+/// Limit for the p95, in seconds.
+const MAX_P95_SECONDS: f64 = 2.0;
+/// Limit for the ratio to `docker run`.
+const MAX_RATIO: f64 = 1.2;
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Container label with a replica's service name.
+const SERVICE_LABEL: &str = "muster.service_name";
+/// Label of the baseline containers.
+const BASELINE_LABEL: &str = "muster-bench";
 
-pub(super) async fn measured(args: &EngineArgs, times: u32) -> anyhow::Result<Limits> {
+pub(super) async fn measure(args: &EngineArgs, times: u32) -> anyhow::Result<Limits> {
     let server = Server::muster(&std::env::current_exe()?, true)?;
-    let ground = Ground::start(server, args.docker.clone()).await?;
+    let testbed = Testbed::start(server, args.docker.clone()).await?;
     let engine = Engine::watch(args)?;
-    let measured = turns(args, &ground, engine, times).await;
-    let swept = sweep(args).await;
-    let (ours, docker) = measured?;
-    swept?;
-    ground.leave().await?;
+    let result = run_rounds(args, &testbed, engine, times).await;
+    let cleanup = remove_baseline_containers(args).await;
+    let (ours, docker) = result?;
+    cleanup?;
+    testbed.leave().await?;
     let mut limits = Limits::default();
     let (our, their) = (percentiles(&ours), percentiles(&docker));
-    limits.tell("deployments, and as many `docker run -d`", f64::from(times));
-    limits.tell("request to container running, p50, s", our.0);
-    limits.hold("request to container running, p95, s", our.1, WITHIN_S);
-    limits.tell("docker run to container running, p50, s", their.0);
-    limits.tell("docker run to container running, p95, s", their.1);
-    limits.hold("ratio of the p50", our.0 / their.0, RATIO);
-    limits.hold("ratio of the p95", our.1 / their.1, RATIO);
+    limits.record("deployments, and as many `docker run -d`", f64::from(times));
+    limits.record("request to container running, p50, s", our.0);
+    limits.record_with_limit("request to container running, p95, s", our.1, MAX_P95_SECONDS);
+    limits.record("docker run to container running, p50, s", their.0);
+    limits.record("docker run to container running, p95, s", their.1);
+    limits.record_with_limit("ratio of the p50", our.0 / their.0, MAX_RATIO);
+    limits.record_with_limit("ratio of the p95", our.1 / their.1, MAX_RATIO);
     Ok(limits)
 }
 
-/// Seconds of each deployment and of each `docker run`, in turns. Each deployment adds a service to the project; whatever
-/// was started goes on running.
-async fn turns(
+/// Alternates deployments and `docker run`, and returns the latencies of each in seconds. Each deployment adds a
+/// service to the project, and all containers keep running.
+async fn run_rounds(
     args: &EngineArgs,
-    ground: &Ground,
+    testbed: &Testbed,
     mut engine: Engine,
     times: u32,
 ) -> anyhow::Result<(Vec<f64>, Vec<f64>)> {
-    let mut asking = ground.ask().await?;
+    let mut connection = testbed.connect().await?;
     let mut compose = "services:\n".to_owned();
-    let (mut ours, mut docker, mut copy) = (Vec::new(), Vec::new(), Copy::default());
-    for turn in 0..=times {
-        let service = format!("s{turn}");
+    let (mut ours, mut docker, mut run_flags) = (Vec::new(), Vec::new(), RunFlags::default());
+    for round in 0..=times {
+        let service = format!("s{round}");
         compose
             .push_str(&format!("  {service}:\n    image: {}\n    command: [sleep, '1000000']\n", args.image));
-        let begun = now_ns();
-        let id = ground.deploy(&mut asking, &compose).await?;
-        let started = engine.started(SERVICE, &service).await?;
-        ground.until_done(&mut asking, &id, PATIENCE).await?;
-        if turn == 0 {
-            // The first makes the project's network too, and says what a replica is started with.
-            copy = Copy::of(&inspected(args, &started.id).await?)?;
+        let requested_at = now_ns();
+        let id = testbed.deploy(&mut connection, &compose).await?;
+        let started = engine.started(SERVICE_LABEL, &service).await?;
+        testbed.until_done(&mut connection, &id, TIMEOUT).await?;
+        if round == 0 {
+            // The first round also creates the project's network, and provides the replica settings to copy.
+            run_flags = RunFlags::of(&inspect(args, &started.id).await?)?;
         } else {
-            ours.push(started.after(begun));
+            ours.push(started.after(requested_at));
         }
-        let begun = now_ns();
-        run(args, copy.flags(turn), &turn.to_string()).await?;
-        let started = engine.started(YARDSTICK, &turn.to_string()).await?;
-        if turn > 0 {
-            docker.push(started.after(begun));
+        let requested_at = now_ns();
+        run(args, run_flags.flags(round), &round.to_string()).await?;
+        let started = engine.started(BASELINE_LABEL, &round.to_string()).await?;
+        if round > 0 {
+            docker.push(started.after(requested_at));
         }
     }
     Ok((ours, docker))
 }
 
-/// A container that the engine says it has started.
+/// A container start event.
 struct Started {
     id: String,
     at_ns: u64,
 }
 
 impl Started {
-    fn after(&self, begun_ns: u64) -> f64 {
-        self.at_ns.saturating_sub(begun_ns) as f64 / 1e9
+    fn after(&self, start_ns: u64) -> f64 {
+        self.at_ns.saturating_sub(start_ns) as f64 / 1e9
     }
 }
 
@@ -132,7 +132,7 @@ impl Engine {
             }
             anyhow::bail!("the engine's events ended")
         };
-        timeout(PATIENCE, waiting)
+        timeout(TIMEOUT, waiting)
             .await
             .with_context(|| format!("no container with {label}={value} was started"))?
     }
@@ -144,36 +144,38 @@ fn docker(args: &EngineArgs) -> Command {
     command
 }
 
-async fn run(args: &EngineArgs, flags: Vec<String>, turn: &str) -> anyhow::Result<()> {
+async fn run(args: &EngineArgs, flags: Vec<String>, round: &str) -> anyhow::Result<()> {
     let mut command = docker(args);
-    command.args(["run", "-d", "--label", &format!("{YARDSTICK}={turn}")]).args(flags);
-    good(command.arg(&args.image).args(["sleep", "1000000"])).await.map(drop)
+    command.args(["run", "-d", "--label", &format!("{BASELINE_LABEL}={round}")]).args(flags);
+    checked_output(command.arg(&args.image).args(["sleep", "1000000"])).await.map(drop)
 }
 
-async fn inspected(args: &EngineArgs, id: &str) -> anyhow::Result<Value> {
-    let output = good(docker(args).args(["inspect", id])).await?;
+async fn inspect(args: &EngineArgs, id: &str) -> anyhow::Result<Value> {
+    let output = checked_output(docker(args).args(["inspect", id])).await?;
     let mut all: Value = serde_json::from_slice(&output)?;
     Ok(all[0].take())
 }
 
-/// Ends the yardstick's containers.
-async fn sweep(args: &EngineArgs) -> anyhow::Result<()> {
-    let ids = good(docker(args).args(["ps", "-aq", "--filter", &format!("label={YARDSTICK}")])).await?;
+/// Removes the baseline containers.
+async fn remove_baseline_containers(args: &EngineArgs) -> anyhow::Result<()> {
+    let ids =
+        checked_output(docker(args).args(["ps", "-aq", "--filter", &format!("label={BASELINE_LABEL}")]))
+            .await?;
     let ids = String::from_utf8_lossy(&ids).into_owned();
     if ids.trim().is_empty() {
         return Ok(());
     }
-    good(docker(args).args(["rm", "-f"]).args(ids.split_whitespace())).await.map(drop)
+    checked_output(docker(args).args(["rm", "-f"]).args(ids.split_whitespace())).await.map(drop)
 }
 
-async fn good(command: &mut Command) -> anyhow::Result<Vec<u8>> {
-    let done = command.output().await.context("cannot start docker")?;
+async fn checked_output(command: &mut Command) -> anyhow::Result<Vec<u8>> {
+    let output = command.output().await.context("cannot start docker")?;
     ensure!(
-        done.status.success(),
+        output.status.success(),
         "docker: {} (project {PROJECT})",
-        String::from_utf8_lossy(&done.stderr).trim()
+        String::from_utf8_lossy(&output.stderr).trim()
     );
-    Ok(done.stdout)
+    Ok(output.stdout)
 }
 
 fn now_ns() -> u64 {
@@ -181,13 +183,13 @@ fn now_ns() -> u64 {
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The middle, and what nineteen of twenty stay below.
+/// Returns p50 and p95.
 fn percentiles(values: &[f64]) -> (f64, f64) {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     let at = |share: f64| {
-        let place = (sorted.len() as f64 * share).ceil() as usize;
-        sorted.get(place.saturating_sub(1)).copied().unwrap_or_default()
+        let rank = (sorted.len() as f64 * share).ceil() as usize;
+        sorted.get(rank.saturating_sub(1)).copied().unwrap_or_default()
     };
     (at(0.5), at(0.95))
 }
@@ -197,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nineteen_of_twenty_are_at_or_below_the_95th_percentile() {
+    fn percentiles_use_the_nearest_rank() {
         let values: Vec<f64> = (1..=20).rev().map(f64::from).collect();
         assert_eq!(percentiles(&values), (10.0, 19.0));
         assert_eq!(percentiles(&[]), (0.0, 0.0));

@@ -1,27 +1,27 @@
-//! A host's WebSocket (RFC 6455, client side) with texts in it, as small as a load generator needs.
+//! A minimal WebSocket client (RFC 6455) for a simulated host's text messages.
 
 use anyhow::{bail, ensure};
 use host_proto::join::SUBPROTOCOL;
 use host_proto::limits::MAX_MESSAGE;
 
-use crate::stream::{Inbox, Stream};
+use crate::stream::{ReadBuffer, Stream};
 use crate::target::Target;
 
-/// A connection that was upgraded.
-pub(super) struct Line {
+/// An upgraded connection.
+pub(super) struct HostSocket {
     stream: Stream,
-    inbox: Inbox,
+    inbox: ReadBuffer,
 }
 
-/// What came.
-pub(super) enum Came {
+/// A received frame.
+pub(super) enum Received {
     Text(String),
-    /// A ping, answered already, or a pong.
+    /// A pong, or a ping that has been answered.
     Other,
 }
 
-impl Line {
-    /// Connects with what `target` says: path and credentials.
+impl HostSocket {
+    /// Connects with the path and credentials of `target`.
     pub(super) async fn open(target: &Target) -> anyhow::Result<Self> {
         let mut stream = target.connect().await?;
         let request = format!(
@@ -30,16 +30,16 @@ impl Line {
             target.path, target.headers
         );
         stream.send(request.as_bytes()).await?;
-        let mut inbox = Inbox::default();
+        let mut inbox = ReadBuffer::default();
         let end = loop {
             if let Some(end) = inbox.unread().windows(4).position(|window| window == b"\r\n\r\n") {
                 break end;
             }
             inbox.fill(&mut stream).await?;
         };
-        let answer = String::from_utf8_lossy(&inbox.unread()[..end]).into_owned();
+        let response = String::from_utf8_lossy(&inbox.unread()[..end]).into_owned();
         inbox.consume(end + 4);
-        ensure!(answer.starts_with("HTTP/1.1 101 "), "the server refused the upgrade: {answer}");
+        ensure!(response.starts_with("HTTP/1.1 101 "), "the server refused the upgrade: {response}");
         Ok(Self { stream, inbox })
     }
 
@@ -51,19 +51,19 @@ impl Line {
         self.frame(0x89, &[]).await
     }
 
-    /// Waits for the next frame. Cancel safe, but for answering a ping.
-    pub(super) async fn next(&mut self) -> anyhow::Result<Came> {
+    /// Waits for the next frame. Cancel safe, except while answering a ping.
+    pub(super) async fn next(&mut self) -> anyhow::Result<Received> {
         loop {
-            if let Some((first, start, end)) = self.whole()? {
+            if let Some((first, start, end)) = self.complete_frame()? {
                 let payload = self.inbox.unread()[start..end].to_vec();
                 self.inbox.consume(end);
                 return match first {
-                    0x81 => Ok(Came::Text(String::from_utf8(payload)?)),
+                    0x81 => Ok(Received::Text(String::from_utf8(payload)?)),
                     0x89 => {
                         self.frame(0x8a, &payload).await?;
-                        Ok(Came::Other)
+                        Ok(Received::Other)
                     }
-                    0x8a => Ok(Came::Other),
+                    0x8a => Ok(Received::Other),
                     0x88 => bail!("the server closed the connection: {}", String::from_utf8_lossy(&payload)),
                     other => bail!("the server sent a frame of an unexpected kind: {other:#04x}"),
                 };
@@ -72,8 +72,8 @@ impl Line {
         }
     }
 
-    /// First byte, and where the payload of the next frame lies, once all of it is here.
-    fn whole(&self) -> anyhow::Result<Option<(u8, usize, usize)>> {
+    /// The next frame's first byte and payload range, once it is complete.
+    fn complete_frame(&self) -> anyhow::Result<Option<(u8, usize, usize)>> {
         let unread = self.inbox.unread();
         let [first, second, rest @ ..] = unread else { return Ok(None) };
         let (length, start) = match (second, rest) {
@@ -90,14 +90,14 @@ impl Line {
         Ok((unread.len() >= end).then_some((*first, start, end)))
     }
 
-    /// A frame with a mask of zeros.
+    /// Sends a frame with a zero mask.
     async fn frame(&mut self, first: u8, payload: &[u8]) -> anyhow::Result<()> {
         let mut bytes = vec![first];
         match payload.len() {
             short @ ..126 => bytes.push(0x80 | short as u8),
-            middle @ ..=0xffff => {
+            medium @ ..=0xffff => {
                 bytes.push(0x80 | 126);
-                bytes.extend_from_slice(&(middle as u16).to_be_bytes());
+                bytes.extend_from_slice(&(medium as u16).to_be_bytes());
             }
             long => {
                 bytes.push(0x80 | 127);

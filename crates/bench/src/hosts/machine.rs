@@ -1,4 +1,4 @@
-//! What simulated hosts say: who they are when they join and connect, and that every replica runs.
+//! Messages of simulated hosts: join and hello identities, and reports of running replicas.
 
 use std::net::Ipv4Addr;
 
@@ -12,7 +12,7 @@ use host_proto::{
     report::{HealthState, ReplicaReport, ReplicaState},
 };
 
-/// A moment, where only its length counts.
+/// A placeholder timestamp; only its length matters.
 pub(super) const NOW: &str = "2026-01-01T00:00:00Z";
 
 /// The start of the range for benchmarks (RFC 2544). The addresses are only reported.
@@ -32,7 +32,7 @@ pub(super) fn join(facts: &Facts, token: &str) -> JoinRequest {
     }
 }
 
-/// Its first message on a connection; the session fills in what it knows better.
+/// The first message on a connection. The session overrides the fields that it tracks.
 pub(super) fn hello(facts: &Facts) -> Hello {
     let name = &facts.hostname;
     Hello {
@@ -64,7 +64,7 @@ pub(super) fn hello(facts: &Facts) -> Hello {
     }
 }
 
-/// About as much as a small machine has to say. With `mesh_index`, it supports the mesh and has an address.
+/// Typical facts of a small machine. With `mesh_index`, it supports the mesh and has an address.
 pub(super) fn facts(name: &str, mesh_index: Option<u32>) -> Facts {
     let disk = |mount: &str| Disk {
         mount: mount.to_owned(),
@@ -106,7 +106,7 @@ pub(super) fn facts(name: &str, mesh_index: Option<u32>) -> Facts {
     }
 }
 
-/// The report of a replica that works.
+/// The report of a running replica.
 pub(super) fn running(spec: &ReplicaSpec) -> ReplicaReport {
     ReplicaReport {
         replica_id: spec.replica_id.clone(),

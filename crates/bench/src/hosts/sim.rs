@@ -1,5 +1,5 @@
-//! A simulated host: the agent's own session with a connection, without an engine. It does at once what it is told, and
-//! sends the pings and figures that an agent sends.
+//! A simulated host: the real agent session over a connection, without an engine. It applies every desired state
+//! immediately, and sends the same pings and metrics as an agent.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,7 @@ use host_proto::{
     DesiredState, Frame, Moment, ToServer,
     agent::{Event, Input, Output, Session, Settings},
     desired::Section,
-    limits::METRICS_EVERY,
+    limits::METRICS_INTERVAL,
     mesh::{LinkState, LinkStatus, MeshStatus},
     message::{
         AgentMetrics, DiskMetrics, EngineMetrics, Hello, HostMetrics, Metrics, NetMetrics, Pong,
@@ -26,60 +26,61 @@ use host_proto::{
 use tokio::time::Instant;
 
 use super::{
-    line::{Came, Line},
+    line::{HostSocket, Received},
     machine,
 };
 use crate::target::Target;
 
-/// What all hosts together have done; each looks only at its own messages.
+/// Totals across all simulated hosts.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
-    /// States that came.
+pub(super) struct HostCounters {
+    /// Desired states received.
     pub(super) states: AtomicU64,
-    /// Replicas that the last states of all hosts list.
+    /// Replicas in the latest state of each host.
     pub(super) replicas: AtomicU64,
-    /// Mesh peers that they list.
+    /// Mesh peers in the latest state of each host.
     pub(super) peers: AtomicU64,
 }
 
 /// A host that joined.
 pub(super) struct SimHost {
-    line: Line,
+    socket: HostSocket,
     session: Session,
     hello: Hello,
     started: Instant,
-    seen: Arc<Seen>,
+    counters: Arc<HostCounters>,
     state: Option<Box<DesiredState>>,
     metrics: u64,
     next_metrics: Instant,
 }
 
 impl SimHost {
-    /// Connects, and waits until it was told what to run.
+    /// Connects and waits for the first desired state.
     pub(super) async fn connect(
         target: &Target,
         hello: Hello,
-        seen: Arc<Seen>,
+        counters: Arc<HostCounters>,
         offset: Duration,
     ) -> anyhow::Result<Self> {
-        let line = Line::open(target).await?;
+        let socket = HostSocket::open(target).await?;
         let started = Instant::now();
         let session =
             Session::new(Settings { session_secret: None, has_previous_token: false, position: None }, 1);
         let next_metrics = started + offset;
-        let mut host = Self { line, session, hello, started, seen, state: None, metrics: 0, next_metrics };
+        let mut host =
+            Self { socket, session, hello, started, counters, state: None, metrics: 0, next_metrics };
         host.handle(Input::Start).await?;
         host.handle(Input::Connected).await?;
         while host.state.is_none() {
-            host.turn().await?;
+            host.step().await?;
         }
         Ok(host)
     }
 
-    /// Lives until something goes wrong: that.
-    pub(super) async fn live(mut self) -> anyhow::Error {
+    /// Runs until an error occurs, and returns it.
+    pub(super) async fn run(mut self) -> anyhow::Error {
         loop {
-            if let Err(error) = self.turn().await {
+            if let Err(error) = self.step().await {
                 return error;
             }
         }
@@ -89,22 +90,23 @@ impl SimHost {
         Moment(u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// One thing that happens.
-    async fn turn(&mut self) -> anyhow::Result<()> {
+    /// Handles one event.
+    async fn step(&mut self) -> anyhow::Result<()> {
         let due = self.session.poll_timeout().map(|at| self.started + Duration::from_millis(at.0));
         let due = due.map_or(self.next_metrics, |due| due.min(self.next_metrics));
         let input = tokio::select! {
-            came = self.line.next() => match came? {
-                Came::Text(text) => Input::Text(text),
-                Came::Other => Input::Heard,
+            came = self.socket.next() => match came? {
+                Received::Text(text) => Input::Text(text),
+                Received::Other => Input::Activity,
             },
             () = tokio::time::sleep_until(due) => Input::Timer,
         };
         self.handle(input).await?;
         if self.session.is_online() && Instant::now() >= self.next_metrics {
-            self.next_metrics += METRICS_EVERY;
-            let metrics = self.measured();
-            self.handle(Input::Send(Box::new(Frame::plain(ToServer::Metrics(Box::new(metrics)))))).await?;
+            self.next_metrics += METRICS_INTERVAL;
+            let metrics = self.sample_metrics();
+            self.handle(Input::Send(Box::new(Frame::notification(ToServer::Metrics(Box::new(metrics))))))
+                .await?;
         }
         Ok(())
     }
@@ -117,10 +119,10 @@ impl SimHost {
             match output {
                 Output::Hello => self.session.handle(now, Input::Hello(Box::new(self.hello.clone()))),
                 Output::Send(text) => {
-                    self.line.send(&text).await?;
+                    self.socket.send(&text).await?;
                     self.session.handle(now, Input::Sent);
                 }
-                Output::Ping => self.line.ping().await?,
+                Output::Ping => self.socket.ping().await?,
                 Output::Apply { state, .. } => self.apply(state),
                 Output::Probe(ping) => {
                     let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: Some(0) };
@@ -138,12 +140,12 @@ impl SimHost {
         Ok(())
     }
 
-    /// Everything runs at once.
+    /// Reports every replica as running immediately.
     fn apply(&mut self, state: Box<DesiredState>) {
         let replicas: Vec<_> = state.replicas.iter().map(machine::running).collect();
         let before = self.state.as_ref().map_or(&[][..], |before| &before.replicas);
-        let gone = before.iter().map(|it| &it.replica_id);
-        let gone = gone.filter(|id| state.replicas.iter().all(|it| it.replica_id != **id));
+        let removed = before.iter().map(|it| &it.replica_id);
+        let removed = removed.filter(|id| state.replicas.iter().all(|it| it.replica_id != **id));
         let applied = StateApplied {
             epoch: state.epoch.clone(),
             generation: state.generation,
@@ -152,28 +154,30 @@ impl SimHost {
             sections: sections(&state),
             items: Vec::new(),
             replicas,
-            removed: gone.cloned().collect(),
+            removed: removed.cloned().collect(),
             net_selftest: None,
             blocks: None,
             left_volumes: None,
             inventory: None,
             duration_ms: 1,
         };
-        self.seen.states.fetch_add(1, Ordering::Relaxed);
-        self.seen.replicas.fetch_add(state.replicas.len() as u64, Ordering::Relaxed);
-        self.seen.replicas.fetch_sub(before.len() as u64, Ordering::Relaxed);
-        self.seen.peers.fetch_add(state.peers.len() as u64, Ordering::Relaxed);
-        self.seen
+        self.counters.states.fetch_add(1, Ordering::Relaxed);
+        self.counters.replicas.fetch_add(state.replicas.len() as u64, Ordering::Relaxed);
+        self.counters.replicas.fetch_sub(before.len() as u64, Ordering::Relaxed);
+        self.counters.peers.fetch_add(state.peers.len() as u64, Ordering::Relaxed);
+        self.counters
             .peers
             .fetch_sub(self.state.as_ref().map_or(0, |it| it.peers.len() as u64), Ordering::Relaxed);
         self.state = Some(state);
         let now = self.now();
-        self.session
-            .handle(now, Input::Send(Box::new(Frame::plain(ToServer::StateApplied(Box::new(applied))))));
+        self.session.handle(
+            now,
+            Input::Send(Box::new(Frame::notification(ToServer::StateApplied(Box::new(applied))))),
+        );
     }
 
-    /// What an agent of a small machine tells each half minute; every counter has moved.
-    fn measured(&mut self) -> Metrics {
+    /// The metrics that a small machine's agent reports every 30 s, with every counter advanced.
+    fn sample_metrics(&mut self) -> Metrics {
         self.metrics += 1;
         let n = self.metrics;
         let replicas = self.state.iter().flat_map(|state| &state.replicas).map(|spec| ReplicaMetrics {
@@ -241,7 +245,7 @@ fn healthy_mesh(state: &DesiredState, n: u64) -> MeshStatus {
     MeshStatus { backend: Some("kernel".to_owned()), problems: Vec::new(), links: links.collect() }
 }
 
-/// Each section went well.
+/// A successful result for every section.
 fn sections(state: &DesiredState) -> BTreeMap<Section, SectionResult> {
     let result = |section: &Section| SectionResult {
         ok: true,

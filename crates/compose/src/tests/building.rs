@@ -15,7 +15,7 @@ secrets:
   npm: {file: ./npmrc}
 ";
     let last = "services:\n  web:\n    build: {args: {A: 2}, cache_from: ['type=registry,ref=r.example/c', 'type=local,src=/etc']}\n";
-    let project = Given::env(&[("FROM_ENV", "x")]).parse(&[base, over, last]).unwrap();
+    let project = Fixture::env(&[("FROM_ENV", "x")]).parse(&[base, over, last]).unwrap();
     assert_eq!(project.secrets, [], "a build secret is not stored with the project");
     let service = one(project);
     let build = service.build.unwrap();
@@ -30,10 +30,11 @@ secrets:
 }
 
 #[test]
-fn an_image_that_a_registry_can_have_is_pulled_unless_told_otherwise() {
+fn registry_images_are_pulled_unless_build_is_requested() {
     let built = |keys: &str| {
         let build = one(project(&[&format!("services: {{web: {{build: ., {keys}}}}}")])).build.unwrap();
-        [(false, false), (true, false), (false, true)].map(|(always, never)| build.is_wanted(always, never))
+        [(false, false), (true, false), (false, true)]
+            .map(|(always, never)| build.should_build(always, never))
     };
     assert_eq!(built("init: true"), [true, true, true]);
     assert_eq!(built("image: 'app:dev'"), [true, true, false]);
@@ -43,7 +44,7 @@ fn an_image_that_a_registry_can_have_is_pulled_unless_told_otherwise() {
 }
 
 #[test]
-fn jobs_have_defaults_and_their_mistakes_have_a_line() {
+fn jobs_have_defaults_and_reject_invalid_options() {
     let jobs = service("x-muster: {jobs: {a: {command: 'x \"y z\"', schedule: '@daily', overlap: queue}, b: {pre_deploy: true}}}").spec.jobs;
     assert_eq!(
         (jobs["a"].command.clone(), jobs["a"].overlap),
@@ -57,7 +58,7 @@ fn jobs_have_defaults_and_their_mistakes_have_a_line() {
         ("timeout: 0s", "must be longer than 0s"),
         ("schedul: x", "did you mean schedule?"),
     ] {
-        let said = errors(&format!("x-muster: {{jobs: {{a: {{{keys}}}}}}}")).join("\n");
-        assert!(said.contains(expected), "{said}");
+        let message = errors(&format!("x-muster: {{jobs: {{a: {{{keys}}}}}}}")).join("\n");
+        assert!(message.contains(expected), "{message}");
     }
 }

@@ -1,4 +1,4 @@
-//! Whole files as people write them, in the folder `files`, and what becomes of each, in the folder `snapshots`.
+//! Snapshot tests of realistic Compose files. Inputs are in `files`, expected output in `snapshots`.
 
 use std::fmt::Write as _;
 
@@ -6,9 +6,9 @@ use insta::assert_snapshot;
 
 use super::*;
 
-/// All about a project, to be read by people.
-fn shown(texts: &[&str], given: &Given) -> String {
-    let project = match given.parse(texts) {
+/// Renders a project as readable text.
+fn render(texts: &[&str], fixture: &Fixture) -> String {
+    let project = match fixture.parse(texts) {
         Ok(project) => project,
         Err(problems) => return lines(&problems),
     };
@@ -36,36 +36,39 @@ fn shown(texts: &[&str], given: &Given) -> String {
 
 #[test]
 fn a_blog_with_its_database_secrets_and_checks() {
-    assert_snapshot!(shown(&[include_str!("files/blog.yaml")], &Given::default()));
+    assert_snapshot!(render(&[include_str!("files/blog.yaml")], &Fixture::default()));
 }
 
 #[test]
 fn a_poll_of_five_services_on_two_networks() {
-    assert_snapshot!(shown(
+    assert_snapshot!(render(
         &[include_str!("files/poll.yaml")],
-        &Given::env(&[("POSTGRES_PASSWORD", "geheim")])
+        &Fixture::env(&[("POSTGRES_PASSWORD", "geheim")])
     ));
 }
 
 #[test]
 fn monitoring_with_configurations_in_the_file() {
-    assert_snapshot!(shown(&[include_str!("files/monitoring.yaml")], &Given::default()));
+    assert_snapshot!(render(&[include_str!("files/monitoring.yaml")], &Fixture::default()));
 }
 
 #[test]
 fn a_forge_on_one_host_with_ssh() {
-    assert_snapshot!(shown(&[include_str!("files/forge.yaml")], &Given::default()));
+    assert_snapshot!(render(&[include_str!("files/forge.yaml")], &Fixture::default()));
 }
 
 #[test]
 fn a_shop_for_production_with_anchors_and_a_second_file() {
-    let mut given = Given::env(&[("TAG", "2.3.1"), ("WEB_PORT", "8443")]);
-    given.env_files = map(&[("shop.env", "LOG_LEVEL=info\nSMTP_HOST=mail.example\n")]);
-    given.profiles = vec!["workers".to_owned()];
-    assert_snapshot!(shown(&[include_str!("files/shop.yaml"), include_str!("files/shop.prod.yaml")], &given));
+    let mut fixture = Fixture::env(&[("TAG", "2.3.1"), ("WEB_PORT", "8443")]);
+    fixture.env_files = map(&[("shop.env", "LOG_LEVEL=info\nSMTP_HOST=mail.example\n")]);
+    fixture.profiles = vec!["workers".to_owned()];
+    assert_snapshot!(render(
+        &[include_str!("files/shop.yaml"), include_str!("files/shop.prod.yaml")],
+        &fixture
+    ));
 }
 
 #[test]
 fn a_file_for_a_developers_machine_is_refused_line_by_line() {
-    assert_snapshot!(shown(&[include_str!("files/developer.yaml")], &Given::default()));
+    assert_snapshot!(render(&[include_str!("files/developer.yaml")], &Fixture::default()));
 }

@@ -1,4 +1,4 @@
-//! Each key of a service, in every way of writing it.
+//! Each service key, in every syntax.
 
 use model::service::*;
 
@@ -40,7 +40,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
         jobs: BTreeMap::new(),
         canary: None,
         image_updates: Default::default(),
-        shared: Shared {
+        shared: SharedResources {
             networks: vec![NetworkSpec {
                 name: "default".to_owned(),
                 internal: false,
@@ -66,7 +66,7 @@ fn a_service_with_an_image_alone_has_the_defaults() {
 }
 
 #[test]
-fn commands_are_lists_or_texts_that_are_cut() {
+fn commands_are_lists_or_split_strings() {
     assert_eq!(container("command: run --fast 'a b'").command, Some(list(&["run", "--fast", "a b"])));
     assert_eq!(container("command: [run, 1, \"a b\"]").command, Some(list(&["run", "1", "a b"])));
     assert_eq!(container("command: []").command, Some(Vec::new()));
@@ -88,20 +88,20 @@ fn environments_are_lists_or_maps() {
 }
 
 #[test]
-fn a_name_alone_passes_a_variable_on() {
-    let given = Given::env(&[("A", "outer"), ("B", "")]);
+fn bare_name_passes_variable_through() {
+    let fixture = Fixture::env(&[("A", "outer"), ("B", "")]);
     for lines in ["environment: [A, B, C]", "environment:\n  A:\n  B:\n  C:"] {
-        let project = given.parse(&[&web(lines)]).unwrap();
+        let project = fixture.parse(&[&web(lines)]).unwrap();
         assert_eq!(project.warnings, [], "Docker Compose is silent too");
         assert_eq!(one(project).spec.container.env, map(&[("A", "outer"), ("B", "")]));
     }
 }
 
 #[test]
-fn files_of_variables_come_before_the_services_own() {
-    let mut given = Given::env(&[("HOST", "h")]);
-    given.env_files = map(&[("a.env", "A=1\nB=$HOST\nC=3\n"), ("b.env", "B=2\n"), ("raw.env", "R='x'\n")]);
-    let read = |lines: &str| given.parse(&[&web(lines)]).map(|project| one(project).spec.container.env);
+fn environment_overrides_env_files() {
+    let mut fixture = Fixture::env(&[("HOST", "h")]);
+    fixture.env_files = map(&[("a.env", "A=1\nB=$HOST\nC=3\n"), ("b.env", "B=2\n"), ("raw.env", "R='x'\n")]);
+    let read = |lines: &str| fixture.parse(&[&web(lines)]).map(|project| one(project).spec.container.env);
     assert_eq!(read("env_file: a.env").unwrap(), map(&[("A", "1"), ("B", "h"), ("C", "3")]));
     let both = "env_file: [a.env, b.env]\nenvironment:\n  C: own";
     assert_eq!(read(both).unwrap(), map(&[("A", "1"), ("B", "2"), ("C", "own")]));
@@ -111,8 +111,8 @@ fn files_of_variables_come_before_the_services_own() {
         lines(&read("env_file: gone.env").unwrap_err()),
         "compose.yaml:4:5: error: services.web.env_file: the file \"gone.env\" was not given or does not exist; check the path\n"
     );
-    given.env_files = map(&[("bad.env", "A=1\n?\n")]);
-    let problems = given.parse(&[&web("env_file: bad.env")]).unwrap_err();
+    fixture.env_files = map(&[("bad.env", "A=1\n?\n")]);
+    let problems = fixture.parse(&[&web("env_file: bad.env")]).unwrap_err();
     assert_eq!(
         problems[0].text,
         "\"bad.env\", line 2: invalid variable name; write NAME=value, or start a comment with #"
@@ -121,7 +121,7 @@ fn files_of_variables_come_before_the_services_own() {
 
 #[test]
 fn references_name_the_files_that_the_caller_reads() {
-    let given = Given::env(&[("STAGE", "prod")]);
+    let fixture = Fixture::env(&[("STAGE", "prod")]);
     let text = "services:
   web:
     image: a
@@ -146,10 +146,10 @@ configs:
         path: path.to_owned(),
         kind,
         required,
-        named_at: format!("compose.yaml:{at}"),
+        location: format!("compose.yaml:{at}"),
     };
     assert_eq!(
-        given.references(text),
+        fixture.references(text),
         [
             reference("./key.txt", ReferenceKind::Secret, true, "15:9"),
             reference("./nginx.conf", ReferenceKind::Config, true, "18:10"),
@@ -165,7 +165,7 @@ fn ports_are_published_in_both_forms() {
     let port = |host, container| Port { host, container, protocol: Protocol::Tcp, host_ip: None };
     assert_eq!(spec("ports:\n  - 8080:80\n  - \"443:443\""), [port(443, 443), port(8080, 80)]);
     assert_eq!(spec("ports: [\"9000-9001:80-81\"]"), [port(9000, 80), port(9001, 81)]);
-    // Two digits and a colon are a number of base 60 for old readers of YAML.
+    // YAML 1.1 parsers read `22:22` as a base-60 number.
     assert_eq!(spec("ports:\n  - 22:22"), [port(22, 22)]);
     let long = "ports:
   - target: 53
@@ -188,7 +188,7 @@ fn ports_are_published_in_both_forms() {
 }
 
 #[test]
-fn checks_have_all_forms() {
+fn parses_all_healthcheck_forms() {
     let check = |lines: &str| container(lines).health;
     let exec = |words: &[&str]| Some(Health::new(Check::Exec { command: list(words) }));
     assert_eq!(
@@ -205,7 +205,7 @@ fn checks_have_all_forms() {
     let times = check(times).unwrap();
     let Health { interval_ms, timeout_ms, start_period_ms, retries, .. } = times;
     assert_eq!((interval_ms, timeout_ms, start_period_ms, retries), (90_000, 10_000, 40_000, 5));
-    assert_eq!(times.patience_ms(), 40_000 + 5 * 100_000);
+    assert_eq!(times.startup_timeout_ms(), 40_000 + 5 * 100_000);
     assert!(errors("healthcheck: {test: [ls]}")[0].contains("begins with CMD"));
     assert_eq!(check("healthcheck: {test: [CMD-SHELL, a, b]}"), exec(&["/bin/sh", "-c", "a", "b"]));
     assert_eq!(check("healthcheck: {interval: 10s}"), None);
@@ -213,7 +213,7 @@ fn checks_have_all_forms() {
 }
 
 #[test]
-fn the_agent_checks_what_x_muster_says() {
+fn parses_x_muster_health_checks() {
     let check = |lines: &str| container(lines).health.unwrap();
     let tcp = check("x-muster: {health: {tcp: 5432, interval: 5s, success_threshold: 2}}");
     assert_eq!((tcp.check, tcp.interval_ms, tcp.success_threshold), (Check::Tcp { port: 5432 }, 5_000, 2));
@@ -241,7 +241,7 @@ fn the_agent_checks_what_x_muster_says() {
 }
 
 #[test]
-fn deploy_says_how_many_and_how_much() {
+fn parses_deploy_replicas_and_resources() {
     let lines = "deploy:
   mode: replicated
   replicas: 3
@@ -266,7 +266,7 @@ fn deploy_says_how_many_and_how_much() {
 }
 
 #[test]
-fn the_older_keys_limit_too() {
+fn parses_legacy_resource_limits() {
     let lines = "cpus: 1.5\nmem_limit: 1g\nmemswap_limit: 2g\npids_limit: 50\nshm_size: 128m";
     let expected = Resources {
         cpu_millis: Some(1500),
@@ -277,7 +277,7 @@ fn the_older_keys_limit_too() {
     };
     assert_eq!(container(lines).resources, expected);
     assert_eq!(container("pids_limit: -1\ncpus: 0").resources, Resources::default());
-    // `deploy:` wins wherever it stands.
+    // `deploy:` wins regardless of key order.
     let both = "deploy: {resources: {limits: {memory: 2g}}}\nmem_limit: 1g";
     assert_eq!(container(both).resources.memory_bytes, Some(2 << 30));
     assert!(errors("mem_limit: 1m")[0].contains("at least 6m"));
@@ -316,7 +316,7 @@ fn dependencies_are_lists_or_maps() {
     profiles: [x]
 "
         );
-        Given::default().parse(&[&text]).map(|project| project.services[1].spec.depends_on.clone())
+        Fixture::default().parse(&[&text]).map(|project| project.services[1].spec.depends_on.clone())
     };
     let db = |condition| vec![Dependency { service: "db".to_owned(), condition }];
     assert_eq!(depends_on("depends_on: [db]").unwrap(), db(Condition::Started));
@@ -331,8 +331,8 @@ fn dependencies_are_lists_or_maps() {
         error("depends_on: [off]"),
         "the service \"off\" is disabled by its profiles; enable one with --profile"
     );
-    let ended = "depends_on: {db: {condition: service_completed_successfully}}";
-    assert_eq!(depends_on(ended).unwrap(), db(Condition::Completed));
+    let completed = "depends_on: {db: {condition: service_completed_successfully}}";
+    assert_eq!(depends_on(completed).unwrap(), db(Condition::Completed));
 }
 
 #[test]
@@ -343,12 +343,12 @@ fn singletons_and_volumes_stop_first_without_a_warning() {
     assert_eq!(warnings("volumes: [\"data:/d\"]\nx-muster: {singleton: true}"), Vec::<String>::new());
     assert_eq!(order("x-muster: {singleton: true}"), Order::StopFirst);
     assert_eq!(service("x-muster: {singleton: true}").spec.scale, Scale::Singleton);
-    let said = "volumes: [\"data:/d\"]\nx-muster: {update_order: start_first, deadline: 2m}";
+    let explicit = "volumes: [\"data:/d\"]\nx-muster: {update_order: start_first, deadline: 2m}";
     assert_eq!(
-        service(said).spec.update,
+        service(explicit).spec.update,
         Update { order: Order::StartFirst, deadline_ms: Some(120_000), replaces_running: false }
     );
-    assert_eq!(warnings(said), Vec::<String>::new());
+    assert_eq!(warnings(explicit), Vec::<String>::new());
     assert!(errors("x-muster: {singleton: true, update_order: start_first}")[0].contains("two would run"));
     assert!(errors("x-muster: {singleton: true}\nscale: 2")[0].contains("one replica"));
 }
@@ -376,8 +376,8 @@ fn placement_is_a_host_a_selector_or_a_spread() {
 }
 
 #[test]
-fn the_rest_of_a_container_is_read() {
-    let read = container(
+fn parses_remaining_container_options() {
+    let parsed = container(
         "working_dir: /srv/app/
 user: \"1000:www\"
 hostname: web
@@ -395,22 +395,22 @@ sysctls: {net.core.somaxconn: 1024}
 ulimits: {nproc: 65535, nofile: {soft: 20000, hard: 40000}, core: -1}
 logging: {driver: json-file, options: {max-size: 10m, max-file: '3'}}",
     );
-    assert_eq!(read.working_dir.as_deref(), Some("/srv/app"));
-    assert_eq!(read.user.as_deref(), Some("1000:www"));
-    assert_eq!(read.hostname.as_deref(), Some("web"));
-    assert_eq!((read.security.read_only_root, read.init, read.pull), (true, false, Pull::Always));
-    assert_eq!(read.stop, Stop { signal: Some("SIGQUIT".to_owned()), grace_ms: 60_000 });
-    assert_eq!(read.labels, map(&[("a", "1"), ("b", "")]));
-    let names: Vec<&str> = read.extra_hosts.iter().map(|host| host.name.as_str()).collect();
+    assert_eq!(parsed.working_dir.as_deref(), Some("/srv/app"));
+    assert_eq!(parsed.user.as_deref(), Some("1000:www"));
+    assert_eq!(parsed.hostname.as_deref(), Some("web"));
+    assert_eq!((parsed.security.read_only_root, parsed.init, parsed.pull), (true, false, Pull::Always));
+    assert_eq!(parsed.stop, Stop { signal: Some("SIGQUIT".to_owned()), grace_ms: 60_000 });
+    assert_eq!(parsed.labels, map(&[("a", "1"), ("b", "")]));
+    let names: Vec<&str> = parsed.extra_hosts.iter().map(|host| host.name.as_str()).collect();
     assert_eq!(names, ["db", "host.docker.internal", "v6"]);
-    assert_eq!(read.extra_hosts[1].address, HostAddress::Gateway);
-    assert_eq!(read.security.cap_add, ["NET_ADMIN".to_owned()].into());
-    assert_eq!(read.security.cap_drop, ["ALL".to_owned(), "MKNOD".to_owned()].into());
-    assert!(read.security.no_new_privileges);
-    assert_eq!(read.security.sysctls, map(&[("net.core.somaxconn", "1024")]));
-    assert_eq!(read.ulimits["nofile"], Ulimit { soft: 20_000, hard: 40_000 });
-    assert_eq!(read.ulimits["core"], Ulimit { soft: -1, hard: -1 });
-    assert_eq!(read.logging, Logging { max_size_bytes: Some(10 << 20), max_files: Some(3) });
+    assert_eq!(parsed.extra_hosts[1].address, HostAddress::Gateway);
+    assert_eq!(parsed.security.cap_add, ["NET_ADMIN".to_owned()].into());
+    assert_eq!(parsed.security.cap_drop, ["ALL".to_owned(), "MKNOD".to_owned()].into());
+    assert!(parsed.security.no_new_privileges);
+    assert_eq!(parsed.security.sysctls, map(&[("net.core.somaxconn", "1024")]));
+    assert_eq!(parsed.ulimits["nofile"], Ulimit { soft: 20_000, hard: 40_000 });
+    assert_eq!(parsed.ulimits["core"], Ulimit { soft: -1, hard: -1 });
+    assert_eq!(parsed.logging, Logging { max_size_bytes: Some(10 << 20), max_files: Some(3) });
 }
 
 #[test]
@@ -420,15 +420,15 @@ fn profiles_choose_services() {
   debug: {image: b, profiles: [debug, all]}
   more: {image: c, profiles: more}
 ";
-    let on = |profiles: &[&str]| {
-        let given = Given { profiles: list(profiles), ..Given::default() };
-        let project = given.parse(&[text]).unwrap();
+    let enabled = |profiles: &[&str]| {
+        let fixture = Fixture { profiles: list(profiles), ..Fixture::default() };
+        let project = fixture.parse(&[text]).unwrap();
         project.services.into_iter().map(|service| service.name).collect::<Vec<_>>()
     };
-    assert_eq!(on(&[]), ["web"]);
-    assert_eq!(on(&["debug"]), ["debug", "web"]);
-    assert_eq!(on(&["more", "all"]), ["debug", "more", "web"]);
-    assert_eq!(on(&["*"]), ["debug", "more", "web"]);
+    assert_eq!(enabled(&[]), ["web"]);
+    assert_eq!(enabled(&["debug"]), ["debug", "web"]);
+    assert_eq!(enabled(&["more", "all"]), ["debug", "more", "web"]);
+    assert_eq!(enabled(&["*"]), ["debug", "more", "web"]);
     assert_eq!(
         refused(&["services:\n  a: {image: a, profiles: [x]}\n"]),
         "compose.yaml:1:1: error: services: every service has a profile; enable one with --profile: \"x\"\n"
@@ -436,15 +436,15 @@ fn profiles_choose_services() {
 }
 
 #[test]
-fn a_profile_that_no_service_has_is_refused_with_those_that_there_are() {
+fn unknown_profile_error_lists_available_profiles() {
     let refused = |text: &str, profiles: &[&str]| {
-        let given = Given { profiles: list(profiles), ..Given::default() };
-        let problems = given.parse(&[text]).unwrap_err();
+        let fixture = Fixture { profiles: list(profiles), ..Fixture::default() };
+        let problems = fixture.parse(&[text]).unwrap_err();
         problems.iter().map(|problem| problem.text.clone()).collect::<Vec<_>>()
     };
     let text = "services:\n  web: {image: a}\n  more: {image: b, profiles: [debug, all]}\n";
-    let said = "no service has the profile \"nope\"; available: \"all\", \"debug\"";
-    assert_eq!(refused(text, &["debug", "nope"]), [said]);
-    let said = "no service has the profile \"nope\"; no profiles are defined";
-    assert_eq!(refused("services: {web: {image: a}}\n", &["nope"]), [said]);
+    let expected = "no service has the profile \"nope\"; available: \"all\", \"debug\"";
+    assert_eq!(refused(text, &["debug", "nope"]), [expected]);
+    let expected = "no service has the profile \"nope\"; no profiles are defined";
+    assert_eq!(refused("services: {web: {image: a}}\n", &["nope"]), [expected]);
 }

@@ -1,27 +1,30 @@
-//! Any text ends quickly with a project or with problems, never with a panic.
+//! Hostile input must quickly yield a project or errors, and never panic.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// What is said of texts. That it ends is what the test run's own limit of time watches.
-fn quick(texts: &[&str]) -> Vec<String> {
-    match Given::env(&[("BIG", &"x".repeat(10_000))]).parse(texts) {
+/// Parses the files and returns the messages. The test runner's timeout catches hangs.
+fn messages(texts: &[&str]) -> Vec<String> {
+    match Fixture::env(&[("BIG", &"x".repeat(10_000))]).parse(texts) {
         Ok(project) => vec![format!("{} services", project.services.len())],
         Err(problems) => problems.into_iter().map(|problem| problem.text).collect(),
     }
 }
 
 #[test]
-fn limits_are_named() {
-    assert_eq!(quick(&[&" ".repeat(MAX_TEXT + 1)]), ["the file exceeds 1 MiB"]);
+fn errors_name_the_exceeded_limit() {
+    assert_eq!(messages(&[&" ".repeat(MAX_TEXT + 1)]), ["the file exceeds 1 MiB"]);
     let many: String = (0..=MAX_SERVICES).map(|n| format!("  s{n}: {{image: a}}\n")).collect();
-    assert_eq!(quick(&[&format!("services:\n{many}")]), ["a project has at most 200 services, not 201"]);
+    assert_eq!(messages(&[&format!("services:\n{many}")]), ["a project has at most 200 services, not 201"]);
     let ports: String = (1..4200).map(|n| format!("      - \"{n}:{n}\"\n")).collect();
     let ports = format!("services:\n  a:\n    image: a\n    ports:\n{ports}");
-    assert_eq!(quick(&[&ports]), ["a service publishes at most 4096 ports; use network_mode: host for more"]);
     assert_eq!(
-        quick(&["services:\n  a: {image: a, ports: [\"1-65535:1-65535\"]}\n"]),
+        messages(&[&ports]),
+        ["a service publishes at most 4096 ports; use network_mode: host for more"]
+    );
+    assert_eq!(
+        messages(&["services:\n  a: {image: a, ports: [\"1-65535:1-65535\"]}\n"]),
         ["a service publishes at most 4096 ports; use network_mode: host for more"]
     );
     let texts = vec!["{}"; MAX_FILES + 1];
@@ -33,62 +36,62 @@ fn limits_are_named() {
 }
 
 #[test]
-fn texts_that_are_no_compose_files_are_refused() {
-    assert_eq!(quick(&[""]), ["must be a map with services:"]);
-    assert_eq!(quick(&["- a"]), ["must be a map with services:"]);
-    assert_eq!(quick(&["{}"]), ["the files have no services"]);
-    assert_eq!(quick(&["services: []"]), ["must be a map of keys and values, not a list"]);
-    assert!(quick(&["a: [\n"])[0].starts_with("invalid YAML: "));
-    assert!(quick(&["services: {a: {image: x}, a: {image: y}}"])[0].contains("duplicate key"));
+fn rejects_non_compose_files() {
+    assert_eq!(messages(&[""]), ["must be a map with services:"]);
+    assert_eq!(messages(&["- a"]), ["must be a map with services:"]);
+    assert_eq!(messages(&["{}"]), ["the files have no services"]);
+    assert_eq!(messages(&["services: []"]), ["must be a map of keys and values, not a list"]);
+    assert!(messages(&["a: [\n"])[0].starts_with("invalid YAML: "));
+    assert!(messages(&["services: {a: {image: x}, a: {image: y}}"])[0].contains("duplicate key"));
     let two = "services: {a: {image: x}}\n---\nservices: {}\n";
-    assert_eq!(quick(&[two]), ["1 services"]);
+    assert_eq!(messages(&[two]), ["1 services"]);
 }
 
 #[test]
-fn anchors_extends_and_variables_blow_nothing_up() {
+fn anchor_extends_and_variable_expansion_is_bounded() {
     let mut bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x,x]\n".to_owned();
     for level in 1..12 {
         let items = vec![format!("*a{}", level - 1); 10].join(",");
         bomb += &format!("a{level}: &a{level} [{items}]\n");
     }
-    assert!(quick(&[&bomb])[0].contains("more than 200000 values"));
+    assert!(messages(&[&bomb])[0].contains("more than 200000 values"));
     let long = "y".repeat(500_000);
     let copies = "      - *t\n".repeat(1_000);
     let text = format!("x-t: &t {long}\nservices:\n  a:\n    image: a\n    command:\n{copies}");
-    assert_eq!(quick(&[&text]), ["the files are too large after resolving anchors and extends"]);
+    assert_eq!(messages(&[&text]), ["the files are too large after resolving anchors and extends"]);
     let text = format!("services:\n  a:\n    image: a\n    command: [{}]\n", "$BIG,".repeat(1_000));
-    assert!(quick(&[&text])[0].contains("bytes of text"));
+    assert!(messages(&[&text])[0].contains("bytes of text"));
     let items: String = (0..5_000).map(|n| format!("{n},")).collect();
     let mut chain = format!("services:\n  s0: {{image: a, command: x, cap_add: [{items}]}}\n");
     for n in 1..100 {
         chain += &format!("  s{n}: {{extends: s0}}\n");
     }
-    assert_eq!(quick(&[&chain]), ["the services are too large after resolving extends"]);
+    assert_eq!(messages(&[&chain]), ["the services are too large after resolving extends"]);
     let mut deep = "services:\n  s0: {image: a}\n".to_owned();
     for n in 1..150 {
         deep += &format!("  s{n}: {{extends: s{}}}\n", n - 1);
     }
-    assert_eq!(quick(&[&deep]), ["150 services"]);
+    assert_eq!(messages(&[&deep]), ["150 services"]);
     let reversed: String = (0..150).map(|n| format!("  s{n}: {{extends: s{}}}\n", n + 1)).collect();
     let reversed = format!("services:\n{reversed}  s150: {{image: a}}\n");
-    assert!(quick(&[&reversed])[0].contains("a chain of extends has at most 32 services"));
+    assert!(messages(&[&reversed])[0].contains("a chain of extends has at most 32 services"));
     let file = format!("A={}\n", "x".repeat(1 << 19));
-    let given = Given { env_files: map(&[("a.env", &file)]), ..Given::default() };
+    let fixture = Fixture { env_files: map(&[("a.env", &file)]), ..Fixture::default() };
     let services: String = (0..40).map(|n| format!("  s{n}: {{image: a, env_file: a.env}}\n")).collect();
-    let problems = given.parse(&[&format!("services:\n{services}")]).unwrap_err();
+    let problems = fixture.parse(&[&format!("services:\n{services}")]).unwrap_err();
     assert_eq!(problems[0].text, "the variables of all services exceed 8 MiB");
     let nested = format!("services: {}", "[".repeat(10_000));
-    assert!(!quick(&[&nested]).is_empty());
+    assert!(!messages(&[&nested]).is_empty());
 }
 
 #[test]
-fn at_most_200_problems_are_told() {
+fn reports_at_most_200_problems() {
     let lines: String = (0..500).map(|n| format!("    k{n}: 1\n")).collect();
-    let said = quick(&[&format!("services:\n  a:\n    image: a\n{lines}")]);
-    assert_eq!((said.len(), said[200].as_str()), (201, "300 more problems are not shown"));
+    let reported = messages(&[&format!("services:\n  a:\n    image: a\n{lines}")]);
+    assert_eq!((reported.len(), reported[200].as_str()), (201, "300 more problems are not shown"));
 }
 
-/// Words of Compose files and of YAML, so that random texts get further than the first line.
+/// Compose and YAML tokens, so that random input gets past the first line.
 fn word() -> impl Strategy<Value = String> {
     let words = [
         "services",
@@ -150,26 +153,26 @@ fn word() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn any_text_is_a_project_or_problems(words in proptest::collection::vec(word(), 0..60), more in proptest::collection::vec(word(), 0..20)) {
+    fn arbitrary_input_yields_project_or_errors(words in proptest::collection::vec(word(), 0..60), more in proptest::collection::vec(word(), 0..20)) {
         let (text, more) = (words.concat(), more.concat());
         for texts in [vec![text.as_str()], vec![text.as_str(), more.as_str()]] {
-            if let Err(problems) = Given::default().parse(&texts) {
+            if let Err(problems) = Fixture::default().parse(&texts) {
                 prop_assert!(problems.iter().any(|problem| problem.severity == Severity::Error));
             }
         }
 
-        let _ = dotenv::parse(&text, dotenv::Format::Usual, &map(&[]));
+        let _ = dotenv::parse(&text, dotenv::Format::Standard, &map(&[]));
     }
 
     #[test]
-    fn values_of_any_kind_are_read_or_refused(key in proptest::sample::select(keys_of_services()), value in "[ -~]{0,24}") {
+    fn arbitrary_values_never_panic(key in proptest::sample::select(service_keys()), value in "[ -~]{0,24}") {
         let text = web(&format!("{key}: {value}"));
-        let _ = Given::default().parse(&[&text]);
+        let _ = Fixture::default().parse(&[&text]);
         let quoted = web(&format!("{key}: ['{}']", value.replace('\'', "")));
-        let _ = Given::default().parse(&[&quoted]);
+        let _ = Fixture::default().parse(&[&quoted]);
     }
 }
 
-fn keys_of_services() -> Vec<&'static str> {
+fn service_keys() -> Vec<&'static str> {
     keys::SERVICE.iter().map(|(key, _)| *key).chain(keys::KNOWN).chain(engine::keys()).collect()
 }

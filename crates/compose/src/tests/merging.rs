@@ -1,4 +1,4 @@
-//! Anchors, `extends` and several files: how many texts become one tree.
+//! Merging of anchors, `extends` and multiple files.
 
 use model::service::*;
 
@@ -25,14 +25,14 @@ volumes: {data: , logs: , other: }
 networks: {front: , back: }
 ";
 
-fn over(text: &str) -> ServiceSpec {
+fn with_override(text: &str) -> ServiceSpec {
     let project = project(&[BASE, text]);
     project.services.into_iter().find(|service| service.name == "web").unwrap().spec
 }
 
 fn web_lines(lines: &str) -> ServiceSpec {
     let body: String = lines.lines().map(|line| format!("    {line}\n")).collect();
-    over(&format!("services:\n  web:\n{body}"))
+    with_override(&format!("services:\n  web:\n{body}"))
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn single_values_and_commands_are_replaced() {
 }
 
 #[test]
-fn environments_are_joined_however_they_are_written() {
+fn environments_merge_in_either_syntax() {
     for lines in ["environment: [B=3, C=4]", "environment: {B: 3, C: 4}"] {
         assert_eq!(web_lines(lines).container.env, map(&[("A", "1"), ("B", "3"), ("C", "4")]), "{lines}");
     }
@@ -55,7 +55,7 @@ fn environments_are_joined_however_they_are_written() {
 }
 
 #[test]
-fn lists_are_appended_and_what_is_unique_is_replaced() {
+fn lists_are_appended_and_unique_items_replaced() {
     let ports = |lines: &str| {
         let ports = web_lines(lines).ports.into_iter();
         ports.map(|port| (port.host, port.container)).collect::<Vec<_>>()
@@ -79,7 +79,7 @@ fn lists_are_appended_and_what_is_unique_is_replaced() {
 }
 
 #[test]
-fn names_are_joined_however_they_are_written() {
+fn networks_and_dependencies_merge_in_either_syntax() {
     let networks = |lines: &str| {
         let networks = web_lines(lines).container.networks.into_iter();
         networks.map(|one| format!("{}{:?}", one.network, one.aliases)).collect::<Vec<_>>()
@@ -91,7 +91,7 @@ fn names_are_joined_however_they_are_written() {
 }
 
 #[test]
-fn options_of_logging_are_joined_for_the_same_driver() {
+fn logging_options_merge_for_same_driver() {
     let logging = |lines: &str| web_lines(lines).container.logging;
     let both = Logging { max_size_bytes: Some(1 << 20), max_files: Some(2) };
     assert_eq!(logging("logging: {options: {max-file: 2}}"), both);
@@ -101,7 +101,7 @@ fn options_of_logging_are_joined_for_the_same_driver() {
 }
 
 #[test]
-fn reset_takes_away_and_override_replaces() {
+fn reset_removes_and_override_replaces() {
     let spec = web_lines(
         "ports: !reset []\nenvironment: !override {C: 3}\ncommand: !reset null\ndepends_on: !reset\nlabels: !reset {}",
     );
@@ -111,13 +111,13 @@ fn reset_takes_away_and_override_replaces() {
     assert_eq!(spec.container.labels, map(&[]));
     let one = web_lines("environment:\n  A: !reset null");
     assert_eq!(one.container.env, map(&[("B", "2")]));
-    let gone = project(&[BASE, "services:\n  web:\n    depends_on: !reset []\n  db: !reset null\n"]);
-    assert_eq!(gone.services.len(), 1);
+    let removed = project(&[BASE, "services:\n  web:\n    depends_on: !reset []\n  db: !reset null\n"]);
+    assert_eq!(removed.services.len(), 1);
     assert!(warnings("user: !include x")[0].starts_with("unknown YAML tag is ignored"));
 }
 
 #[test]
-fn what_cannot_go_over_each_other_is_refused() {
+fn rejects_merge_of_different_types() {
     assert_eq!(
         refused(&[BASE, "services:\n  web:\n    ports: {a: 1}\n"]),
         "override.yaml:3:12: error: services.web.ports: cannot be merged with an earlier value of another type; \
@@ -197,7 +197,7 @@ fn a_service_extends_another_of_the_same_file() {
 }
 
 #[test]
-fn a_broken_extends_is_reported_at_its_place() {
+fn invalid_extends_is_reported_with_location() {
     let text = "services:
   a: {extends: b}
   b: {extends: {service: a}}
@@ -206,14 +206,14 @@ fn a_broken_extends_is_reported_at_its_place() {
   e: {image: x, extends: {service: f, deep: true}}
   f: {image: x}
 ";
-    let said = refused(&[text]);
+    let message = refused(&[text]);
     let expected = [
         "compose.yaml:3:7: error: services.b.extends: extends cycle: a -> b -> a; remove one of the extends",
         "compose.yaml:4:7: error: services.c.extends: service \"gone\" not found in this file; check the name, or set extends.file",
         "compose.yaml:5:17: error: services.d.extends.file: the file \"other.yaml\" was not given or does not exist; check the path",
         "compose.yaml:6:39: error: services.e.extends.deep: unknown key \"deep\"",
     ];
-    assert_eq!(said.lines().collect::<Vec<_>>(), expected);
+    assert_eq!(message.lines().collect::<Vec<_>>(), expected);
 }
 
 #[test]
@@ -233,12 +233,12 @@ services:
     environment: {A: \"${EMPTY}\", B: $$X, C: \"${NONE}\"}
     $TAG: 1
 ";
-    let said = lines(&read(text).unwrap_err());
+    let message = lines(&read(text).unwrap_err());
     let expected = [
         "c.yaml:8:45: warning: services.web.environment.C: the variable NONE is not set and becomes empty",
         "c.yaml:9:5: error: services.web.$TAG: unknown key \"$TAG\"",
     ];
-    assert_eq!(said.lines().collect::<Vec<_>>(), expected);
+    assert_eq!(message.lines().collect::<Vec<_>>(), expected);
     let project = read(&text.replace("    $TAG: 1\n", "")).unwrap();
     assert_eq!(project.name, "shop-2");
     let spec = one(project).spec;
@@ -249,12 +249,12 @@ services:
 }
 
 #[test]
-fn a_required_variable_is_asked_for_at_its_place() {
+fn missing_required_variable_is_reported_with_location() {
     let text = "services:\n  web:\n    image: ${IMAGE:?set it in .env}\n    command: a ${ b\n";
-    let said = refused(&[text]);
+    let message = refused(&[text]);
     let expected = [
         "compose.yaml:3:12: error: services.web.image: the variable IMAGE must be set: set it in .env",
         "compose.yaml:4:14: error: services.web.command: \"${ b\" has no closing brace",
     ];
-    assert_eq!(said.lines().collect::<Vec<_>>(), expected);
+    assert_eq!(message.lines().collect::<Vec<_>>(), expected);
 }

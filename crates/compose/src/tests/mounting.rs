@@ -1,4 +1,4 @@
-//! What a service mounts and which networks it is on, in every way of writing it.
+//! Service mounts and networks, in every syntax.
 
 use model::service::*;
 

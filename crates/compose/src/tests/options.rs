@@ -39,14 +39,14 @@ fn container_options_become_engine_api_fields() {
     ] {
         assert_eq!(json!(container(lines).engine.config), expected, "{lines}");
     }
-    let read = container("platform: linux/arm64\npull_policy: never");
-    assert_eq!((read.engine.platform.as_deref(), read.pull), (Some("linux/arm64"), Pull::Never));
+    let parsed = container("platform: linux/arm64\npull_policy: never");
+    assert_eq!((parsed.engine.platform.as_deref(), parsed.pull), (Some("linux/arm64"), Pull::Never));
 }
 
 #[test]
 fn a_seccomp_profile_is_sent_as_its_content() {
-    let given = Given { env_files: map(&[("p.json", "{ \"a\": 1 }")]), ..Given::default() };
-    let spec = one(given.parse(&[&web("security_opt: [seccomp=p.json]")]).unwrap()).spec;
+    let fixture = Fixture { env_files: map(&[("p.json", "{ \"a\": 1 }")]), ..Fixture::default() };
+    let spec = one(fixture.parse(&[&web("security_opt: [seccomp=p.json]")]).unwrap()).spec;
     assert_eq!(spec.container.engine.host_config["SecurityOpt"], json!(["seccomp={\"a\":1}"]));
 }
 
@@ -128,8 +128,9 @@ fn serious_warnings_come_first_however_many_others_there_are() {
     let unset: Vec<_> = (0..120).map(|n| format!("'V{n}=${{U{n}}}'")).collect();
     let relabelled: Vec<_> = (0..120).map(|n| format!("'data:/d{n}:z'")).collect();
     let (unset, relabelled) = (unset.join(", "), relabelled.join(", "));
-    let said = warnings(&format!("environment: [{unset}]\nvolumes: [{relabelled}, '/run/docker.sock:/s']"));
-    assert!(said[0].contains("full access to the host"), "{said:?}");
-    assert!(said[1].contains("SELinux") && said[101].contains("U0 is not set"), "{said:?}");
-    assert_eq!(said[201..], ["40 more problems are not shown"]);
+    let messages =
+        warnings(&format!("environment: [{unset}]\nvolumes: [{relabelled}, '/run/docker.sock:/s']"));
+    assert!(messages[0].contains("full access to the host"), "{messages:?}");
+    assert!(messages[1].contains("SELinux") && messages[101].contains("U0 is not set"), "{messages:?}");
+    assert_eq!(messages[201..], ["40 more problems are not shown"]);
 }

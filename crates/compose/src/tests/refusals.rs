@@ -1,17 +1,17 @@
-//! What is not supported is named with its place, and what is not known at all too.
+//! Unsupported and unknown keys are reported with their location.
 
 use super::*;
 
 #[test]
-fn every_refused_key_of_a_service_says_why() {
-    for (key, said) in keys::SERVICE {
+fn every_unsupported_service_key_has_a_reason() {
+    for (key, policy) in keys::SERVICE {
         let lines = format!("{key}: something");
-        match said {
-            keys::Said::Refused(reason) => assert_eq!(errors(&lines), [*reason], "{key}"),
-            keys::Said::Harmless(reason) => assert_eq!(warnings(&lines), [*reason], "{key}"),
-            keys::Said::Fine => assert_eq!(warnings(&lines), Vec::<String>::new(), "{key}"),
+        match policy {
+            keys::KeyPolicy::Reject(reason) => assert_eq!(errors(&lines), [*reason], "{key}"),
+            keys::KeyPolicy::Warn(reason) => assert_eq!(warnings(&lines), [*reason], "{key}"),
+            keys::KeyPolicy::Ignore => assert_eq!(warnings(&lines), Vec::<String>::new(), "{key}"),
         }
-        // Off is off, supported or not.
+        // A disabled key is accepted even if it is unsupported.
         for off in ["", "false", "[]", "{}"] {
             assert_eq!(errors(&format!("{key}: {off}")), Vec::<String>::new(), "{key}: {off}");
         }
@@ -44,14 +44,14 @@ extra: 1
 }
 
 #[test]
-fn harmless_keys_are_warnings() {
+fn ignored_keys_are_warnings() {
     let text = web("tty: true
 container_name: shop-web
 deploy:
   update_config: {parallelism: 2, delay: 10s}
   labels: {a: b}
 networks: {back: {priority: 10}}");
-    let said = lines(&project(&[&text]).warnings);
+    let messages = lines(&project(&[&text]).warnings);
     let expected = [
         "compose.yaml:7:23: warning: services.web.deploy.update_config.parallelism: replicas are updated one at a time",
         "compose.yaml:7:39: warning: services.web.deploy.update_config.delay: each replica is updated as \
@@ -60,12 +60,12 @@ networks: {back: {priority: 10}}");
          service's labels: for container labels",
         "compose.yaml:9:23: warning: services.web.networks.back.priority: all networks are attached at once",
     ];
-    assert_eq!(said.lines().collect::<Vec<_>>(), expected);
+    assert_eq!(messages.lines().collect::<Vec<_>>(), expected);
     assert!(errors("container_name: x\nscale: 2")[0].contains("cannot share a container name"));
 }
 
 #[test]
-fn values_of_the_wrong_kind_are_named() {
+fn rejects_values_of_wrong_type() {
     for (lines, reason) in [
         ("image: [a]", "duplicate key \"image\""),
         ("ports: 80:80", "must be a list, not a single value"),
@@ -105,13 +105,13 @@ fn values_of_the_wrong_kind_are_named() {
         ("mem_limit: lots", "is not a valid size"),
         ("stop_grace_period: soon", "is not a valid duration"),
     ] {
-        let said = errors(lines);
-        assert!(said.iter().any(|text| text.contains(reason)), "{lines}: {said:?}");
+        let messages = errors(lines);
+        assert!(messages.iter().any(|text| text.contains(reason)), "{lines}: {messages:?}");
     }
 }
 
 #[test]
-fn images_must_be_there_and_be_names() {
+fn rejects_missing_and_invalid_images() {
     assert_eq!(
         refused(&["services:\n  a: {}\n  b: {image: }\n  c: {image: A}\n  d: {image: ''}\n"])
             .lines()
@@ -128,19 +128,22 @@ fn images_must_be_there_and_be_names() {
 }
 
 #[test]
-fn names_are_those_that_compose_allows() {
+fn names_follow_compose_rules() {
     let text =
         "services:\n  initContainer: {image: a}\n  _a.b-: {image: a}\nvolumes: {Data: }\nnetworks: {a.b: }\n";
     assert_eq!(project(&[text]).services.len(), 2);
-    let said =
+    let messages =
         refused(&["services:\n  a b: {image: a}\n  ..: {image: a}\nvolumes: {a/b: }\nnetworks: {é: }\n"]);
-    assert_eq!(said.matches("invalid name").count(), 4, "{said}");
+    assert_eq!(messages.matches("invalid name").count(), 4, "{messages}");
     let files = [SourceFile { name: "c", text: "services:\n  a: {image: a}\n" }];
     let (env, none) = (map(&[]), map(&[]));
     let input = Input { files: &files, env: &env, profiles: &[], project: None, env_files: &none };
-    let said = |input: &Input<'_>| lines(&parse(input).unwrap_err());
-    assert_eq!(said(&input), "error: the project has no name; write name: at the top of the file\n");
-    assert!(said(&Input { project: Some("My Shop"), ..input }).contains("invalid project name \"My Shop\""));
+    let message_for = |input: &Input<'_>| lines(&parse(input).unwrap_err());
+    assert_eq!(message_for(&input), "error: the project has no name; write name: at the top of the file\n");
+    assert!(
+        message_for(&Input { project: Some("My Shop"), ..input })
+            .contains("invalid project name \"My Shop\"")
+    );
     assert_eq!(project_name("My Shop!"), Some("myshop".to_owned()));
     assert_eq!(project_name("_-shop-"), Some("shop".to_owned()));
     assert_eq!(project_name("!!"), None);

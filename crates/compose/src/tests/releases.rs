@@ -6,7 +6,7 @@ use model::service::image_update::Action;
 use super::{errors, project, service};
 
 #[test]
-fn a_canary_has_defaults_and_takes_percentages_as_people_write_them() {
+fn canary_has_defaults_and_accepts_percentage_forms() {
     let canary = |text: &str| service(&format!("x-muster: {{canary: {text}}}")).spec.canary;
     assert_eq!((canary("true"), canary("false")), (Some(CanarySpec::default()), None));
     for stages in ["[10, 50]", "[10%, 50%, 100%]", "'10, 50'"] {
@@ -17,8 +17,8 @@ fn a_canary_has_defaults_and_takes_percentages_as_people_write_them() {
 }
 
 #[test]
-fn a_mistake_is_an_error_and_never_switches_a_gate_off() {
-    for (text, words) in [
+fn invalid_options_are_errors_and_never_disable_a_gate() {
+    for (text, expected) in [
         ("canary: [5, 25]", "list"),
         ("canary: {stages: [50, 5]}", "increasing"),
         ("canary: {stages: [100]}", "increasing"),
@@ -31,7 +31,7 @@ fn a_mistake_is_an_error_and_never_switches_a_gate_off() {
         ("image_updates: {action: deploy, interval: 1s}", "between 10s"),
     ] {
         let found = errors(&format!("x-muster: {{{text}}}")).join("; ");
-        assert!(found.contains(words), "{text}: {found}");
+        assert!(found.contains(expected), "{text}: {found}");
     }
 }
 
@@ -45,7 +45,7 @@ fn image_updates_are_off_unless_asked_for() {
 }
 
 #[test]
-fn a_service_can_leave_its_projects_telemetry() {
+fn service_can_opt_out_of_project_telemetry() {
     let text =
         "x-muster: {telemetry: true}\nservices: {a: {image: a}, b: {image: b, x-muster: {telemetry: false}}}";
     let roles: Vec<_> =

@@ -1,15 +1,15 @@
-//! What is checked across services.
+//! Project-wide validation.
 
 use model::service::Port;
 
 use super::*;
 
-fn said(text: &str) -> Vec<String> {
+fn error_lines(text: &str) -> Vec<String> {
     refused(&[text]).lines().map(str::to_owned).collect()
 }
 
 #[test]
-fn circles_are_shown_in_their_order() {
+fn dependency_cycle_is_listed_in_order() {
     let text = "services:
   a: {image: x, depends_on: [b, e]}
   b: {image: x, depends_on: [c]}
@@ -18,13 +18,13 @@ fn circles_are_shown_in_their_order() {
   e: {image: x}
 ";
     let expected = "compose.yaml:3:17: error: services.b.depends_on: dependency cycle: b, c, d, b";
-    assert_eq!(said(text), [expected]);
+    assert_eq!(error_lines(text), [expected]);
     let own = "services:\n  a: {image: x, depends_on: [a]}\n";
-    assert!(said(own)[0].ends_with("cycle: a, a"));
+    assert!(error_lines(own)[0].ends_with("cycle: a, a"));
 }
 
 #[test]
-fn a_port_of_the_host_leads_to_one_service() {
+fn host_port_belongs_to_one_service() {
     let text = "services:
   a:
     image: x
@@ -34,8 +34,8 @@ fn a_port_of_the_host_leads_to_one_service() {
     ports: [\"127.0.0.1:80:8080\", \"53:53\"]
 ";
     let expected = "compose.yaml:7:13: error: services.b.ports[0]: host port 80/tcp is already used by \"a\"";
-    assert_eq!(said(text), [expected]);
-    let apart = "services:
+    assert_eq!(error_lines(text), [expected]);
+    let different_hosts = "services:
   a:
     image: x
     ports: [\"80:80\"]
@@ -45,12 +45,13 @@ fn a_port_of_the_host_leads_to_one_service() {
     ports: [\"80:80\"]
     x-muster: {placement: {host: south}}
 ";
-    let ports: Vec<Vec<Port>> = project(&[apart]).services.into_iter().map(|one| one.spec.ports).collect();
+    let ports: Vec<Vec<Port>> =
+        project(&[different_hosts]).services.into_iter().map(|one| one.spec.ports).collect();
     assert_eq!(ports[0], ports[1]);
 }
 
 #[test]
-fn whoever_waits_for_health_needs_a_check() {
+fn service_healthy_dependency_needs_health_check() {
     let text = |check: &str| {
         format!(
             "services:\n  a: {{image: x, depends_on: {{b: {{condition: service_healthy}}}}}}\n  b: {{image: x{check}}}\n"
@@ -58,11 +59,11 @@ fn whoever_waits_for_health_needs_a_check() {
     };
     assert_eq!(project(&[&text(", healthcheck: {test: a}")]).warnings, []);
     assert!(project(&[&text("")]).warnings[0].text.contains("has no healthcheck; unless"));
-    assert!(said(&text(", healthcheck: {disable: true}"))[0].contains("\" is disabled"));
+    assert!(error_lines(&text(", healthcheck: {disable: true}"))[0].contains("\" is disabled"));
 }
 
 #[test]
-fn only_what_services_use_is_kept() {
+fn unused_declarations_are_dropped() {
     let text = "services:
   a: {image: x, networks: [n1], volumes: [\"v1:/a\"], secrets: [s1], configs: [c1]}
   b: {image: x, profiles: [off], networks: [n2], volumes: [\"v2:/a\"], secrets: [s2]}
@@ -84,7 +85,7 @@ configs: {c1: {content: \"x$$y\"}, c2: {content: z}}
 }
 
 #[test]
-fn secrets_and_configurations_say_where_their_content_is() {
+fn parses_secret_and_config_sources() {
     let text = |section: &str| {
         format!(
             "services:\n  a: {{image: x, secrets: [s], configs: [c]}}\nsecrets:\n  s: {section}\nconfigs:\n  c: {{content: x}}\n"
@@ -95,12 +96,12 @@ fn secrets_and_configurations_say_where_their_content_is() {
     assert_eq!(secret("{environment: TOKEN}"), SecretSource::Variable("TOKEN".to_owned()));
     assert_eq!(secret("{external: true}"), SecretSource::Stored("s".to_owned()));
     assert_eq!(secret("{external: true, name: shop.key}"), SecretSource::Stored("shop.key".to_owned()));
-    assert!(said(&text(""))[0].contains("missing source"));
-    assert!(said(&text("{file: a, environment: B}"))[0].contains("more than one source"));
-    assert!(said(&text("{content: x}"))[0].contains("unknown key"));
+    assert!(error_lines(&text(""))[0].contains("missing source"));
+    assert!(error_lines(&text("{file: a, environment: B}"))[0].contains("more than one source"));
+    assert!(error_lines(&text("{content: x}"))[0].contains("unknown key"));
     let config = |section: &str, env: &[(&str, &str)]| {
         let text = format!("services:\n  a: {{image: x, configs: [c]}}\nconfigs:\n  c: {section}\n");
-        Given::env(env).parse(&[&text]).map(|project| project.configs[0].source.clone())
+        Fixture::env(env).parse(&[&text]).map(|project| project.configs[0].source.clone())
     };
     assert_eq!(config("{file: ./c}", &[]).unwrap(), ConfigSource::File("./c".to_owned()));
     assert_eq!(config("{environment: A}", &[("A", "1")]).unwrap(), ConfigSource::Content("1".to_owned()));
@@ -109,7 +110,7 @@ fn secrets_and_configurations_say_where_their_content_is() {
 }
 
 #[test]
-fn options_of_volumes_that_are_paths_of_the_host_must_be_asked_for() {
+fn volume_options_with_host_paths_need_host_access() {
     let text = |options: &str| {
         format!(
             "services:\n  a: {{image: x, volumes: [\"v:/v\"]}}\nvolumes:\n  v: {{driver: local, driver_opts: {options}}}\n"

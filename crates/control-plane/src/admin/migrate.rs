@@ -15,7 +15,7 @@ use crate::config::{BlobLocation, DatabaseUrl, Storage};
 use crate::doctor::is_locked;
 use crate::installation::{self, LocateError};
 
-/// A step of a migration that is done.
+/// A completed step of a migration.
 #[derive(Debug, Clone, Copy)]
 pub enum Progress<'a> {
     /// A file is in the blob store: its key, its number and the number of files.
@@ -46,14 +46,7 @@ pub enum MigrateError {
     InUse(PathBuf),
     /// A file cannot be copied.
     #[error("cannot copy {key} to {location}")]
-    Copy {
-        /// The file.
-        key: String,
-        /// The blob store.
-        location: String,
-        /// The cause.
-        source: io::Error,
-    },
+    Copy { key: String, location: String, source: io::Error },
     /// The data directory cannot be used.
     #[error("--data-dir: cannot use {}", .0.display())]
     Directory(PathBuf, #[source] io::Error),
@@ -88,7 +81,7 @@ pub fn migrate_database(
     let (runtime, blobs) = (super::runtime().map_err(failed)?, to.blobs()?);
     let files = copy_files(&runtime, to, &blobs, &mut progress)?;
     let tables = store::import(&source, url.expose(), |table, rows| progress(Progress::Table(table, rows)))?;
-    // The copy is committed. A server makes up for what fails from here on, unless several start at once.
+    // The copy is committed. A server repairs any failure from here on, unless several start at once.
     if let Err(error) = installation::mark(&to.data_dir, url) {
         tracing::warn!(%error, "cannot mark the data directory as migrated");
     }
@@ -106,7 +99,7 @@ pub(crate) fn require_empty(url: &DatabaseUrl) -> Result<(), StoreError> {
         .ok_or_else(|| StoreError::NotEmpty { location: url.to_string() })
 }
 
-/// Whether the blob store is somewhere else than the data directory.
+/// Whether the blob store is outside the data directory.
 pub(crate) fn has_own_blob_store(storage: &Storage) -> bool {
     match &storage.blob_store {
         Some(BlobLocation::Directory(path)) => {
@@ -144,7 +137,7 @@ pub(crate) fn copy_files(
     Ok(files.len())
 }
 
-/// Copies a file unless it is there, and reads it back.
+/// Copies a file unless it already exists, and verifies it by reading it back.
 async fn copy(from: &Backend, to: &Backend, key: &str, sha256: Option<String>) -> io::Result<()> {
     let expected = if sha256.is_some() { sha256 } else { from.sha256(key).await? };
     if to.sha256(key).await? == expected {

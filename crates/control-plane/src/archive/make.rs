@@ -1,4 +1,4 @@
-//! Making a back-up, beside a server that may be running.
+//! Creates a backup. The server may be running.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
@@ -15,23 +15,22 @@ use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
 use tokio::runtime::Runtime;
 
-use super::{ArchiveError, Entry, FORMAT, MANIFEST, Manifest, at};
+use super::{ArchiveError, Entry, FORMAT, MANIFEST, Manifest, file_error};
 use crate::config::{CA_FILE, DATABASE, Storage};
 use crate::setup::KEY_ID;
 
-/// What was made.
+/// A summary of a created backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Made {
-    /// What is in it.
+pub struct BackupSummary {
     pub counts: Counts,
     /// Its size in bytes.
     pub bytes: u64,
-    /// The key that its secrets are sealed with; `None`: there are none.
+    /// The id of the key that its secrets are sealed with; `None` if it has no secrets.
     pub key_id: Option<String>,
 }
 
-/// Writes a back-up of an installation to a new file with mode 0600, which appears when it is whole. Blocks.
-pub fn backup(storage: &Storage, to: &Path, build: &str) -> Result<Made, ArchiveError> {
+/// Writes a backup of an installation to a new file with mode 0600, which appears only when complete. Blocks.
+pub fn backup(storage: &Storage, to: &Path, build: &str) -> Result<BackupSummary, ArchiveError> {
     storage.check_marker()?;
     if storage.database_url.is_none() && !storage.database().exists() {
         return Err(ArchiveError::NoDatabase(storage.database()));
@@ -39,34 +38,39 @@ pub fn backup(storage: &Storage, to: &Path, build: &str) -> Result<Made, Archive
     if to.exists() {
         return Err(ArchiveError::Exists(to.to_owned()));
     }
-    let (copy_path, part) = (beside(to, ".copy"), beside(to, ".part"));
+    let (copy_path, part) = (with_suffix(to, ".copy"), with_suffix(to, ".part"));
     let attempt = || {
         let _ = fs::remove_file(&copy_path);
-        make(storage, &copy_path, &part, build)
+        write_archive(storage, &copy_path, &part, build)
     };
     // Garbage collection may delete a blob after the database was copied. A newer copy does not refer to it.
-    let made = attempt().or_else(|error| match &error {
+    let summary = attempt().or_else(|error| match &error {
         ArchiveError::File { source, .. } if source.kind() == io::ErrorKind::NotFound => attempt(),
         _ => Err(error),
     });
     let _ = fs::remove_file(&copy_path);
-    let made = made.and_then(|made| {
-        // Unlike a rename, a link never takes the place of a file that came meanwhile.
-        fs::hard_link(&part, to).map_err(at("make", to))?;
-        Ok(made)
+    let summary = summary.and_then(|summary| {
+        // Unlike a rename, a link never replaces a file that was created concurrently.
+        fs::hard_link(&part, to).map_err(file_error("make", to))?;
+        Ok(summary)
     });
     let _ = fs::remove_file(&part);
-    made
+    summary
 }
 
-fn beside(path: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
 }
 
-fn make(storage: &Storage, copy_path: &Path, part: &Path, build: &str) -> Result<Made, ArchiveError> {
-    let (runtime, blobs) = (crate::admin::runtime().map_err(at("write", part))?, storage.blobs()?);
+fn write_archive(
+    storage: &Storage,
+    copy_path: &Path,
+    part: &Path,
+    build: &str,
+) -> Result<BackupSummary, ArchiveError> {
+    let (runtime, blobs) = (crate::admin::runtime().map_err(file_error("write", part))?, storage.blobs()?);
     let mut local = vec![(DATABASE, copy_path.to_owned())];
     let copy = if storage.database_url.is_some() {
         let store = storage.administer(build)?;
@@ -74,15 +78,15 @@ fn make(storage: &Storage, copy_path: &Path, part: &Path, build: &str) -> Result
         DatabaseCopy::open(copy_path)?
     } else {
         local.extend(Some((CA_FILE, storage.data_dir.join(CA_FILE))).filter(|(_, path)| path.exists()));
-        DatabaseCopy::make(&storage.database(), copy_path)?
+        DatabaseCopy::create(&storage.database(), copy_path)?
     };
     let mut files = Vec::new();
     for (name, path) in &local {
-        files.push(describe(name, path).map_err(at("read", path))?);
+        files.push(describe(name, path).map_err(file_error("read", path))?);
     }
     for sha256 in copy.file_blobs()? {
         let name = key(&sha256);
-        let size = runtime.block_on(blobs.size(&name)).map_err(|error| unreadable(&blobs, &name, error))?;
+        let size = runtime.block_on(blobs.size(&name)).map_err(|error| blob_error(&blobs, &name, error))?;
         files.push(Entry { name, size, sha256 });
     }
     let manifest = Manifest {
@@ -93,12 +97,12 @@ fn make(storage: &Storage, copy_path: &Path, part: &Path, build: &str) -> Result
         key_id: copy.setting(KEY_ID)?,
         files,
     };
-    let mut archive = begin(part, &manifest, &local).map_err(at("write", part))?;
+    let mut archive = begin(part, &manifest, &local).map_err(file_error("write", part))?;
     for entry in &manifest.files[local.len()..] {
         append_blob(&runtime, &blobs, entry, &mut archive, manifest.made_at, part)?;
     }
-    let bytes = finish(archive).map_err(at("write", part))?;
-    Ok(Made { counts: copy.counts()?, bytes, key_id: manifest.key_id })
+    let bytes = finish(archive).map_err(file_error("write", part))?;
+    Ok(BackupSummary { counts: copy.counts()?, bytes, key_id: manifest.key_id })
 }
 
 fn describe(name: &str, path: &Path) -> io::Result<Entry> {
@@ -118,14 +122,14 @@ fn describe(name: &str, path: &Path) -> io::Result<Entry> {
 
 type Archive = tar::Builder<GzEncoder<BufWriter<File>>>;
 
-fn unreadable(blobs: &Backend, name: &str, mut error: io::Error) -> ArchiveError {
+fn blob_error(blobs: &Backend, name: &str, mut error: io::Error) -> ArchiveError {
     if error.kind() == io::ErrorKind::NotFound {
         error = io::Error::new(
             error.kind(),
             "the file is missing; pass the server's --blob-store, if it has one",
         );
     }
-    at("back up", Path::new(&format!("{}/{name}", blobs.location())))(error)
+    file_error("back up", Path::new(&format!("{}/{name}", blobs.location())))(error)
 }
 
 /// Streams a blob into the archive and checks it on the way, so that S3 is read once and needs no local copy.
@@ -134,21 +138,21 @@ fn append_blob(
     blobs: &Backend,
     entry: &Entry,
     archive: &mut Archive,
-    made_at: i64,
+    created_at: i64,
     part: &Path,
 ) -> Result<(), ArchiveError> {
-    let failed = |error| unreadable(blobs, &entry.name, error);
-    let mut header = header(entry.size, made_at);
-    header.set_path(&entry.name).map_err(at("write", part))?;
+    let failed = |error| blob_error(blobs, &entry.name, error);
+    let mut header = header(entry.size, created_at);
+    header.set_path(&entry.name).map_err(file_error("write", part))?;
     header.set_cksum();
     let out = archive.get_mut();
-    out.write_all(header.as_bytes()).map_err(at("write", part))?;
+    out.write_all(header.as_bytes()).map_err(file_error("write", part))?;
     let mut chunks = runtime.block_on(blobs.read(&entry.name)).map_err(failed)?;
     let (mut digest, mut size) = (Sha256::new(), 0);
     while let Some(chunk) = runtime.block_on(chunks.try_next()).map_err(failed)? {
         digest.update(&chunk);
         size += chunk.len() as u64;
-        out.write_all(&chunk).map_err(at("write", part))?;
+        out.write_all(&chunk).map_err(file_error("write", part))?;
     }
     if size != entry.size || hex::encode(digest.finalize()) != entry.sha256 {
         return Err(failed(io::Error::other(
@@ -156,7 +160,8 @@ fn append_blob(
         )));
     }
     // A tar entry is padded to whole blocks.
-    out.write_all(&[0; 512][..(size.next_multiple_of(512) - size) as usize]).map_err(at("write", part))
+    out.write_all(&[0; 512][..(size.next_multiple_of(512) - size) as usize])
+        .map_err(file_error("write", part))
 }
 
 /// Starts the archive with the manifest and the local files.
@@ -182,10 +187,10 @@ fn finish(archive: Archive) -> io::Result<u64> {
     Ok(file.metadata()?.len())
 }
 
-fn header(size: u64, made_at: i64) -> tar::Header {
+fn header(size: u64, created_at: i64) -> tar::Header {
     let mut header = tar::Header::new_gnu();
     header.set_size(size);
     header.set_mode(0o600);
-    header.set_mtime(u64::try_from(made_at / 1000).unwrap_or(0));
+    header.set_mtime(u64::try_from(created_at / 1000).unwrap_or(0));
     header
 }

@@ -1,6 +1,6 @@
-//! Restoring a back-up into a new data directory. What is in the archive is not believed: only files that the manifest
-//! and this build know are written, each within its size and with its checksum, into a directory that gets its name
-//! when everything is right.
+//! Restores a backup into a new data directory. The archive is untrusted: only files that both the manifest and this
+//! build know are written, each checked against its size and checksum, into a staging directory that is renamed on
+//! success.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{BufReader, Read, Write};
@@ -16,28 +16,27 @@ use server_base::secrets::MasterKey;
 use sha2::{Digest, Sha256};
 use store::{Counts, DatabaseCopy};
 
-use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST, Manifest, at};
+use super::{ArchiveError, Entry, FILES, FORMAT, MANIFEST, MAX_MANIFEST, Manifest, file_error};
 use crate::admin::migrate::{copy_files, has_own_blob_store, migrate_database, require_empty};
 use crate::config::{DATABASE, Storage};
 
-/// The longest padding after the last file: two blocks, rounded up by those who pack in records.
+/// Maximum padding after the last file: two blocks, which some tar writers round up to a full record.
 const MAX_PADDING: u64 = 64 * 1024;
 
-/// What was restored.
+/// A summary of a restored backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restored {
-    /// When the back-up was made, RFC 3339.
+    /// When the backup was created, in RFC 3339.
     pub made_at: String,
-    /// The version that made it.
+    /// The Muster version that created it.
     pub build: String,
-    /// What is in it.
     pub counts: Counts,
-    /// The key that its secrets are sealed with; `None`: there are none.
+    /// The id of the key that its secrets are sealed with; `None` if it has no secrets.
     pub key_id: Option<String>,
 }
 
-/// Restores a back-up into a directory that does not exist or is empty, and from there into an empty PostgreSQL database
-/// and a blob store, if `to` has them. A key file that is named must be the one that the back-up needs. Blocks.
+/// Restores a backup into a missing or empty directory, and from there into an empty PostgreSQL database and a blob
+/// store, if `to` has them. If a key file is given, it must match the backup. Blocks.
 pub fn restore(archive: &Path, to: &Storage, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
     let data_dir = &to.data_dir;
     if fs::read_dir(data_dir).is_ok_and(|mut all| all.next().is_some()) {
@@ -60,7 +59,7 @@ fn move_out(to: &Storage) -> Result<(), ArchiveError> {
             let _ = fs::remove_file(to.data_dir.join(format!("{DATABASE}{suffix}")));
         }
     } else {
-        let runtime = crate::admin::runtime().map_err(at("write", &to.data_dir))?;
+        let runtime = crate::admin::runtime().map_err(file_error("write", &to.data_dir))?;
         copy_files(&runtime, to, &to.blobs()?, &mut |_| {})?;
     }
     if has_own_blob_store(to) {
@@ -76,9 +75,9 @@ fn extract(archive: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<R
     let _ = fs::remove_dir_all(&staging);
     let restored = unpack(archive, &staging, key_file).and_then(|restored| {
         if data_dir.exists() {
-            fs::remove_dir(data_dir).map_err(at("replace", data_dir))?;
+            fs::remove_dir(data_dir).map_err(file_error("replace", data_dir))?;
         }
-        fs::rename(&staging, data_dir).map_err(at("make", data_dir))?;
+        fs::rename(&staging, data_dir).map_err(file_error("make", data_dir))?;
         Ok(restored)
     });
     if restored.is_err() {
@@ -88,35 +87,35 @@ fn extract(archive: &Path, data_dir: &Path, key_file: Option<&Path>) -> Result<R
 }
 
 fn unpack(path: &Path, staging: &Path, key_file: Option<&Path>) -> Result<Restored, ArchiveError> {
-    let file = File::open(path).map_err(at("read", path))?;
+    let file = File::open(path).map_err(file_error("read", path))?;
     let mut archive = tar::Archive::new(GzDecoder::new(BufReader::new(file)));
-    let damaged = |reason: String| ArchiveError::Damaged { path: path.to_owned(), reason };
-    let mut entries = archive.entries().map_err(|error| damaged(error.to_string()))?;
-    let broken = |error: std::io::Error| damaged(format!("cannot unpack it ({error})"));
-    let first = entries.next().ok_or_else(|| damaged("it is empty".to_owned()))?.map_err(broken)?;
+    let corrupt = |reason: String| ArchiveError::Corrupt { path: path.to_owned(), reason };
+    let mut entries = archive.entries().map_err(|error| corrupt(error.to_string()))?;
+    let unpack_error = |error: std::io::Error| corrupt(format!("cannot unpack it ({error})"));
+    let first = entries.next().ok_or_else(|| corrupt("it is empty".to_owned()))?.map_err(unpack_error)?;
     let manifest = manifest(first, path)?;
-    if let (Some(key_file), Some(wanted)) = (key_file, &manifest.key_id) {
-        MasterKey::load(key_file, wanted)?;
+    if let (Some(key_file), Some(key_id)) = (key_file, &manifest.key_id) {
+        MasterKey::load(key_file, key_id)?;
     }
-    DirBuilder::new().recursive(true).mode(0o700).create(staging).map_err(at("make", staging))?;
-    let mut left = manifest.files.clone();
+    DirBuilder::new().recursive(true).mode(0o700).create(staging).map_err(file_error("make", staging))?;
+    let mut remaining = manifest.files.clone();
     for entry in entries {
-        let mut entry = entry.map_err(broken)?;
+        let mut entry = entry.map_err(unpack_error)?;
         let name = entry.path_bytes().into_owned();
-        let place = left.iter().position(|file| file.name.as_bytes() == &name[..]);
-        let (Some(place), true) = (place, entry.header().entry_type().is_file()) else {
-            return Err(damaged(format!("unexpected entry {:?}", String::from_utf8_lossy(&name))));
+        let index = remaining.iter().position(|file| file.name.as_bytes() == &name[..]);
+        let (Some(index), true) = (index, entry.header().entry_type().is_file()) else {
+            return Err(corrupt(format!("unexpected entry {:?}", String::from_utf8_lossy(&name))));
         };
-        write(&mut entry, &left.swap_remove(place), staging, path)?;
+        write(&mut entry, &remaining.swap_remove(index), staging, path)?;
     }
-    if let Some(missing) = left.first() {
-        return Err(damaged(format!("{} is missing", missing.name)));
+    if let Some(missing) = remaining.first() {
+        return Err(corrupt(format!("{} is missing", missing.name)));
     }
-    read_end(archive.into_inner()).map_err(broken)?;
+    read_end(archive.into_inner()).map_err(unpack_error)?;
     finish(&manifest, staging, path)
 }
 
-/// Reads what follows the last file: without it nobody compares the checksum of the whole, which stands at the end.
+/// Reads to the end of the stream, so that the gzip trailer's checksum is verified.
 fn read_end(rest: impl Read) -> std::io::Result<()> {
     let mut padding = Vec::new();
     rest.take(MAX_PADDING + 1).read_to_end(&mut padding)?;
@@ -127,19 +126,19 @@ fn read_end(rest: impl Read) -> std::io::Result<()> {
 }
 
 fn manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifest, ArchiveError> {
-    let damaged = |reason: &str| ArchiveError::Damaged { path: path.to_owned(), reason: reason.to_owned() };
+    let corrupt = |reason: &str| ArchiveError::Corrupt { path: path.to_owned(), reason: reason.to_owned() };
     if entry.path_bytes() != MANIFEST.as_bytes() || entry.size() > MAX_MANIFEST {
-        return Err(damaged("the first entry is not a manifest"));
+        return Err(corrupt("the first entry is not a manifest"));
     }
     let mut text = Vec::new();
-    entry.read_to_end(&mut text).map_err(|_| damaged("truncated manifest"))?;
+    entry.read_to_end(&mut text).map_err(|_| corrupt("truncated manifest"))?;
     let manifest: Manifest = match serde_json::from_slice(&text) {
         Ok(manifest) => manifest,
-        Err(_) => return Err(damaged("invalid manifest")),
+        Err(_) => return Err(corrupt("invalid manifest")),
     };
-    // They are shown, and are nothing but a version and a number.
+    // These values are displayed, and should only be a version and a key id.
     if label(&manifest.build, 64).is_err() || manifest.key_id.iter().any(|id| label(id, 64).is_err()) {
-        return Err(damaged("invalid manifest"));
+        return Err(corrupt("invalid manifest"));
     }
     if manifest.format != FORMAT {
         let Manifest { format: found, build, .. } = manifest;
@@ -151,37 +150,38 @@ fn manifest(mut entry: tar::Entry<'_, impl Read>, path: &Path) -> Result<Manifes
         || names.len() != manifest.files.len()
         || !manifest.files.iter().any(|file| file.name == DATABASE)
     {
-        return Err(damaged("the manifest lists unexpected files"));
+        return Err(corrupt("the manifest lists unexpected files"));
     }
     Ok(manifest)
 }
 
 /// Writes one file of the archive. Its name is one of [`FILES`] or a checked blob name.
 fn write(from: &mut impl Read, entry: &Entry, staging: &Path, archive: &Path) -> Result<(), ArchiveError> {
-    let damaged = |reason: String| ArchiveError::Damaged { path: archive.to_owned(), reason };
+    let corrupt = |reason: String| ArchiveError::Corrupt { path: archive.to_owned(), reason };
     let to = staging.join(&entry.name);
     let parent = to.parent().unwrap_or(staging);
-    DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(at("make", parent))?;
+    DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(file_error("make", parent))?;
     let mode = if entry.name == DATABASE || entry.is_blob() { 0o600 } else { 0o644 };
-    let made = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&to);
-    let mut file = made.map_err(at("make", &to))?;
-    let (mut digest, mut left, mut buffer) = (Sha256::new(), entry.size, vec![0; 64 * 1024]);
+    let created = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&to);
+    let mut file = created.map_err(file_error("make", &to))?;
+    let (mut digest, mut remaining, mut buffer) = (Sha256::new(), entry.size, vec![0; 64 * 1024]);
     loop {
         let read = from
             .read(&mut buffer)
-            .map_err(|error| damaged(format!("{} is truncated ({error})", entry.name)))?;
+            .map_err(|error| corrupt(format!("{} is truncated ({error})", entry.name)))?;
         if read == 0 {
             break;
         }
-        left =
-            left.checked_sub(read as u64).ok_or_else(|| damaged(format!("{} is too large", entry.name)))?;
+        remaining = remaining
+            .checked_sub(read as u64)
+            .ok_or_else(|| corrupt(format!("{} is too large", entry.name)))?;
         digest.update(&buffer[..read]);
-        file.write_all(&buffer[..read]).map_err(at("write", &to))?;
+        file.write_all(&buffer[..read]).map_err(file_error("write", &to))?;
     }
-    if left > 0 || hex::encode(digest.finalize()) != entry.sha256 {
-        return Err(damaged(format!("checksum mismatch in {}", entry.name)));
+    if remaining > 0 || hex::encode(digest.finalize()) != entry.sha256 {
+        return Err(corrupt(format!("checksum mismatch in {}", entry.name)));
     }
-    file.sync_all().and_then(|()| File::open(parent)?.sync_all()).map_err(at("write", &to))
+    file.sync_all().and_then(|()| File::open(parent)?.sync_all()).map_err(file_error("write", &to))
 }
 
 fn finish(manifest: &Manifest, staging: &Path, archive: &Path) -> Result<Restored, ArchiveError> {
@@ -192,11 +192,11 @@ fn finish(manifest: &Manifest, staging: &Path, archive: &Path) -> Result<Restore
             manifest.schema,
             copy.schema()
         );
-        return Err(ArchiveError::Damaged { path: archive.to_owned(), reason });
+        return Err(ArchiveError::Corrupt { path: archive.to_owned(), reason });
     }
     let counts = copy.counts()?;
     copy.mark_restored(clock::now(), UnixMillis(manifest.made_at))?;
-    File::open(staging).and_then(|directory| directory.sync_all()).map_err(at("write", staging))?;
+    File::open(staging).and_then(|directory| directory.sync_all()).map_err(file_error("write", staging))?;
     Ok(Restored {
         made_at: clock::rfc3339(UnixMillis(manifest.made_at)),
         build: manifest.build.clone(),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 pub use server_base::blobs::location::BlobLocation;
 
-use super::{ConfigError, DATABASE, wrong};
+use super::{ConfigError, DATABASE, invalid};
 
 /// A PostgreSQL connection URL. It may hold a password, which `Debug` and `Display` hide.
 #[derive(Clone, PartialEq, Eq)]
@@ -20,12 +20,12 @@ impl DatabaseUrl {
     /// Checks the URL without connecting. `flag` names it in the error.
     pub fn check(&self, flag: &'static str) -> Result<(), ConfigError> {
         if !["postgres://", "postgresql://"].iter().any(|scheme| self.0.starts_with(scheme)) {
-            return wrong(
+            return invalid(
                 flag,
                 "must begin with postgres://, such as postgres://muster@db.example.org/muster",
             );
         }
-        store::check_url(&self.0).or_else(|error| wrong(flag, error.to_string()))
+        store::check_url(&self.0).or_else(|error| invalid(flag, error.to_string()))
     }
 }
 
@@ -72,7 +72,7 @@ impl Storage {
             url.check("--database-url")?;
         }
         let blob_store = blob_store.filter(|text| !text.is_empty()).map(str::parse).transpose();
-        let blob_store = blob_store.or_else(|reason: String| wrong("--blob-store", reason))?;
+        let blob_store = blob_store.or_else(|reason: String| invalid("--blob-store", reason))?;
         Ok(Self { data_dir: data_dir.into(), database_url, blob_store })
     }
 

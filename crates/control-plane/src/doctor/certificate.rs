@@ -1,4 +1,4 @@
-//! Certificates: when they end, and whether they are for the name that people and agents use.
+//! Certificate checks: expiry, and whether the certificate covers the public hostname.
 
 use std::path::Path;
 
@@ -7,20 +7,20 @@ use rustls::pki_types::pem::PemObject;
 use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::{Finding, Subject};
+use super::{DoctorOptions, Finding};
 use crate::config::{CA_FILE, public_url};
 
-/// Time enough to get another.
-const SOON_DAYS: i64 = 14;
+/// Warn this many days before expiry, which leaves time to renew.
+const EXPIRY_WARNING_DAYS: i64 = 14;
 
-pub(super) fn look(subject: &Subject) -> Vec<Finding> {
-    let (check, path) = match &subject.tls_cert {
+pub(super) fn run(options: &DoctorOptions) -> Vec<Finding> {
+    let (check, path) = match &options.tls_cert {
         Some(path) => ("certificate", path.clone()),
-        None => ("authority", subject.storage.data_dir.join(CA_FILE)),
+        None => ("authority", options.storage.data_dir.join(CA_FILE)),
     };
     let der = match CertificateDer::from_pem_file(&path).map_err(|error| error.to_string()) {
         Ok(der) => der,
-        Err(_) if subject.tls_cert.is_none() => {
+        Err(_) if options.tls_cert.is_none() => {
             return vec![Finding::skipped(check, format!("{} does not exist yet", path.display()))];
         }
         Err(reason) => {
@@ -35,29 +35,29 @@ pub(super) fn look(subject: &Subject) -> Vec<Finding> {
             "replace the file",
         )];
     };
-    let mut findings = vec![end(check, &path, &certificate)];
-    if let (Some(url), true) = (&subject.public_url, subject.tls_cert.is_some()) {
-        findings.push(names(&certificate, url));
+    let mut findings = vec![check_expiry(check, &path, &certificate)];
+    if let (Some(url), true) = (&options.public_url, options.tls_cert.is_some()) {
+        findings.push(check_names(&certificate, url));
     }
     findings
 }
 
-fn end(check: &'static str, path: &Path, certificate: &X509Certificate<'_>) -> Finding {
-    let left = certificate.validity().not_after.timestamp() - OffsetDateTime::now_utc().unix_timestamp();
-    let days = left.div_euclid(86_400);
-    let shown = path.display();
+fn check_expiry(check: &'static str, path: &Path, certificate: &X509Certificate<'_>) -> Finding {
+    let remaining = certificate.validity().not_after.timestamp() - OffsetDateTime::now_utc().unix_timestamp();
+    let days = remaining.div_euclid(86_400);
+    let file = path.display();
     let advice = "renew it and replace the file; a running server reloads it within a minute";
-    if left <= 0 {
-        Finding::failed(check, format!("{shown} expired {} days ago", -days), advice)
-    } else if days < SOON_DAYS {
-        Finding::warning(check, format!("{shown} expires in {days} days"), advice)
+    if remaining <= 0 {
+        Finding::failed(check, format!("{file} expired {} days ago", -days), advice)
+    } else if days < EXPIRY_WARNING_DAYS {
+        Finding::warning(check, format!("{file} expires in {days} days"), advice)
     } else {
-        Finding::ok(check, format!("{shown} is valid for {days} days"))
+        Finding::ok(check, format!("{file} is valid for {days} days"))
     }
 }
 
-/// Whether the certificate is for the host of `--public-url`. Our own authority always makes one that is.
-fn names(certificate: &X509Certificate<'_>, url: &str) -> Finding {
+/// Checks that the certificate covers the host of `--public-url`. Certificates from the built-in CA always do.
+fn check_names(certificate: &X509Certificate<'_>, url: &str) -> Finding {
     let check = "names";
     let host = match public_url(url) {
         Ok(url) => url.host,
@@ -91,7 +91,7 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// RFC 9525: a star stands for the first label.
+/// RFC 9525: a wildcard matches the first label.
 fn covers(name: &str, host: &str) -> bool {
     let rest = |text: &str| text.split_once('.').map(|(_, rest)| rest.to_ascii_lowercase());
     match name.strip_prefix("*.") {

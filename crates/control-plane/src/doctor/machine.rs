@@ -1,21 +1,27 @@
-//! The machine: ports and descriptors.
+//! Machine checks: ports and the open file limit.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
-use super::{Finding, Subject};
+use super::{DoctorOptions, Finding};
 
-/// Each agent on a WebSocket has one.
-const FEW: u64 = 4_096;
+/// Warn below this open file limit. Each WebSocket agent uses one descriptor.
+const MIN_OPEN_FILES: u64 = 4_096;
 
-pub(super) fn ports(subject: &Subject, server_runs: bool) -> [Finding; 2] {
+pub(super) fn ports(options: &DoctorOptions, server_running: bool) -> [Finding; 2] {
     [
-        port(subject, "port of agents", "--opamp-listen", &subject.opamp_listen, server_runs),
-        port(subject, "port of the console", "--listen", &subject.listen, server_runs),
+        port(options, "port of agents", "--opamp-listen", &options.opamp_listen, server_running),
+        port(options, "port of the console", "--listen", &options.listen, server_running),
     ]
 }
 
-fn port(subject: &Subject, check: &'static str, flag: &str, text: &str, server_runs: bool) -> Finding {
+fn port(
+    options: &DoctorOptions,
+    check: &'static str,
+    flag: &str,
+    text: &str,
+    server_running: bool,
+) -> Finding {
     let address =
         text.strip_prefix("localhost:").map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
     let Ok(address) = address.parse::<SocketAddr>() else {
@@ -27,12 +33,12 @@ fn port(subject: &Subject, check: &'static str, flag: &str, text: &str, server_r
     };
     match TcpListener::bind(address) {
         Ok(_) => Finding::ok(check, format!("{address} is free")),
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse && server_runs => {
-            let place = if subject.storage.database_url.is_some() { "database" } else { "data directory" };
-            Finding::ok(check, format!("{address} is in use, and a server is running on the {place}"))
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse && server_running => {
+            let storage = if options.storage.database_url.is_some() { "database" } else { "data directory" };
+            Finding::ok(check, format!("{address} is in use, and a server is running on the {storage}"))
         }
-        // By whom can be told only where the server keeps its data.
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse && !subject.is_data_dir_named => {
+        // Without the data directory, we cannot tell whether the server owns the port.
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse && !options.is_data_dir_explicit => {
             Finding::warning(
                 check,
                 format!("{address} is in use by the server or another process"),
@@ -62,7 +68,7 @@ pub(super) fn descriptors() -> Finding {
     let check = "descriptors";
     match getrlimit(Resource::RLIMIT_NOFILE) {
         Err(error) => Finding::skipped(check, format!("cannot read the limit: {error}")),
-        Ok((soft, hard)) if soft < FEW => Finding::warning(
+        Ok((soft, hard)) if soft < MIN_OPEN_FILES => Finding::warning(
             check,
             format!(
                 "the open file limit is {soft} (hard limit {hard}), which caps the number of connected agents"

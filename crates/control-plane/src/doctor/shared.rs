@@ -1,11 +1,11 @@
-//! What the servers of a cluster share: the PostgreSQL database, the key and the blob store.
+//! Checks of what the servers of a cluster share: the PostgreSQL database, the key and the blob store.
 
 use std::collections::BTreeSet;
 
 use server_base::blobs::claim;
 use store::{DatabaseHealth, StoreError};
 
-use super::{Finding, Subject, data};
+use super::{DoctorOptions, Finding, data};
 use crate::config::{DatabaseUrl, Storage};
 use crate::setup::KEY_ID;
 
@@ -20,7 +20,7 @@ pub(super) struct Contents {
 }
 
 /// Checks a PostgreSQL installation. Returns whether any server is running on it.
-pub(super) fn look(subject: &Subject, url: &DatabaseUrl, findings: &mut Vec<Finding>) -> bool {
+pub(super) fn run(options: &DoctorOptions, url: &DatabaseUrl, findings: &mut Vec<Finding>) -> bool {
     let health = match store::inspect(url.expose()) {
         Ok(health) => health,
         Err(error) => {
@@ -31,7 +31,7 @@ pub(super) fn look(subject: &Subject, url: &DatabaseUrl, findings: &mut Vec<Find
         }
     };
     if health.schema == 0 {
-        findings.push(match subject.storage.database().exists() {
+        findings.push(match options.storage.database().exists() {
             true => Finding::failed(
                 "database",
                 format!("{url} is empty, but the data directory holds a SQLite installation"),
@@ -43,7 +43,7 @@ pub(super) fn look(subject: &Subject, url: &DatabaseUrl, findings: &mut Vec<Find
         findings.push(Finding::skipped("key file", "the database has no secrets yet"));
         return false;
     }
-    match contents(&subject.storage) {
+    match contents(&options.storage) {
         Ok(contents) => {
             let DatabaseHealth { version, schema, size, servers, .. } = &health;
             let text = format!(
@@ -52,8 +52,8 @@ pub(super) fn look(subject: &Subject, url: &DatabaseUrl, findings: &mut Vec<Find
             );
             findings.push(Finding::ok("database", text));
             findings.extend(settings(&health));
-            findings.push(data::key(subject, contents.key_id.as_deref()));
-            findings.push(blobs(&subject.storage, contents));
+            findings.push(data::key(options, contents.key_id.as_deref()));
+            findings.push(blobs(&options.storage, contents));
         }
         Err(error) => findings.push(Finding::failed(
             "database",

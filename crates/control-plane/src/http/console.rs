@@ -1,5 +1,5 @@
-//! The console: files that were built into the binary. A path that is no file is a page of the single-page
-//! application. `build.rs` supplies the files.
+//! Serves the console assets that `build.rs` embeds in the binary. Any other path is a route of the single-page
+//! application.
 
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
@@ -11,21 +11,21 @@ use server_base::http::problem::ApiError;
 #[folder = "$CONSOLE_DIST"]
 struct Files;
 
-/// Whatever is not the API's.
+/// The fallback handler for all non-API paths.
 pub(super) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Response {
     let path = uri.path().trim_start_matches('/');
-    // Whoever asks for the API is a program, which a page would only confuse.
+    // API clients get an error, not an HTML page.
     if path.split('/').next().is_some_and(|first| first.eq_ignore_ascii_case("api")) {
         return ApiError::not_found(format!("resource {} not found", uri.path())).into_response();
     }
     if !matches!(method, Method::GET | Method::HEAD) {
         return ApiError::method_not_allowed().into_response();
     }
-    if let Some(found) = (!path.is_empty()).then(|| Files::get(path)).flatten() {
-        return file(path, found, &headers);
+    if let Some(asset) = (!path.is_empty()).then(|| Files::get(path)).flatten() {
+        return file(path, asset, &headers);
     }
     if path.starts_with("assets/") {
-        // A page of an older build asks for a file that is gone: a page instead would only confuse it.
+        // A page from an older build requested an asset that no longer exists; do not return HTML for it.
         return ApiError::not_found(format!("file {} not found", uri.path())).into_response();
     }
     match Files::get("index.html") {
@@ -34,30 +34,31 @@ pub(super) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Respo
     }
 }
 
-fn file(path: &str, found: EmbeddedFile, headers: &HeaderMap) -> Response {
-    let tag = format!("\"{}\"", hex::encode(&found.metadata.sha256_hash()[..16]));
-    let keep = match path.starts_with("assets/") {
+fn file(path: &str, asset: EmbeddedFile, headers: &HeaderMap) -> Response {
+    let tag = format!("\"{}\"", hex::encode(&asset.metadata.sha256_hash()[..16]));
+    let cache_control = match path.starts_with("assets/") {
         // Vite puts a hash of the content into these names.
         true => "public, max-age=31536000, immutable",
         false => "no-cache",
     };
-    let is_known = headers
+    let is_cached = headers
         .get_all(header::IF_NONE_MATCH)
         .into_iter()
         .filter_map(|value| value.to_str().ok())
         .any(|list| {
-            list.split(',').any(|known| known.trim().trim_start_matches("W/") == tag || known.trim() == "*")
+            list.split(',')
+                .any(|candidate| candidate.trim().trim_start_matches("W/") == tag || candidate.trim() == "*")
         });
-    let mut response = match is_known {
+    let mut response = match is_cached {
         true => StatusCode::NOT_MODIFIED.into_response(),
-        false => Response::new(Body::from(Bytes::from_owner(found.data))),
+        false => Response::new(Body::from(Bytes::from_owner(asset.data))),
     };
-    let answer = response.headers_mut();
-    answer.insert(header::CACHE_CONTROL, HeaderValue::from_static(keep));
+    let response_headers = response.headers_mut();
+    response_headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(cache_control));
     if let Ok(tag) = HeaderValue::try_from(tag) {
-        answer.insert(header::ETAG, tag);
+        response_headers.insert(header::ETAG, tag);
     }
-    answer.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type(path)));
+    response_headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type(path)));
     response
 }
 

@@ -1,4 +1,4 @@
-//! `/healthz` and `/readyz`, for whoever restarts the server or sends it traffic. Nobody logs in for them.
+//! `/healthz` and `/readyz`: unauthenticated liveness and readiness probes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,14 +10,13 @@ use tokio::sync::Mutex;
 
 use crate::http::Context;
 
-/// How long an answer holds, so that asking often costs nothing.
-const HOLDS: Duration = Duration::from_secs(1);
-/// With less room than this the next burst of reports may find none.
-const MIN_ROOM: u64 = 16 * 1024 * 1024;
-/// When to ask again.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
+/// How long a readiness result is cached, so that frequent probes are cheap.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+/// Minimum free disk space. With less, the next burst of reports may not fit.
+const MIN_FREE_BYTES: u64 = 16 * 1024 * 1024;
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// What was found last.
+/// The cached readiness result, and whether the server is draining.
 #[derive(Debug, Default)]
 pub(crate) struct Readiness(Mutex<Option<(Instant, Result<(), String>)>>, AtomicBool);
 
@@ -28,41 +27,41 @@ impl Readiness {
     }
 }
 
-/// `GET /healthz`: the process lives.
+/// `GET /healthz`: the process is alive.
 pub(super) async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// `GET /readyz`: the process can do its work, which is to read and write the database.
+/// `GET /readyz`: the server can read and write the database.
 pub(super) async fn readyz(State(context): State<Context>) -> Result<&'static str, ApiError> {
     if context.readiness.1.load(Ordering::Relaxed) {
-        return Err(ApiError::unavailable("the server is shutting down", ASK_AGAIN));
+        return Err(ApiError::unavailable("the server is shutting down", RETRY_AFTER));
     }
     let mut last = context.readiness.0.lock().await;
-    let found = match &*last {
-        Some((at, found)) if at.elapsed() < HOLDS => found.clone(),
-        _ => look(&context).await,
+    let result = match &*last {
+        Some((at, result)) if at.elapsed() < CACHE_TTL => result.clone(),
+        _ => check_database(&context).await,
     };
-    if !matches!(&*last, Some((at, _)) if at.elapsed() < HOLDS) {
-        *last = Some((Instant::now(), found.clone()));
+    if !matches!(&*last, Some((at, _)) if at.elapsed() < CACHE_TTL) {
+        *last = Some((Instant::now(), result.clone()));
     }
-    found.map(|()| "ready\n").map_err(|why| ApiError::unavailable(why, ASK_AGAIN))
+    result.map(|()| "ready\n").map_err(|reason| ApiError::unavailable(reason, RETRY_AFTER))
 }
 
-async fn look(context: &Context) -> Result<(), String> {
-    let said = |error: store::StoreError| format!("database unavailable: {error}");
-    context.base.store.setting("ready").await.map_err(said)?;
+async fn check_database(context: &Context) -> Result<(), String> {
+    let unavailable = |error: store::StoreError| format!("database unavailable: {error}");
+    context.base.store.setting("ready").await.map_err(unavailable)?;
     if context.fleet.metrics().writes_failing() {
         return Err("the database is not accepting writes".to_owned());
     }
-    let room = context.base.store.free_space().await.map_err(said)?;
-    if room < MIN_ROOM {
+    let free = context.base.store.free_space().await.map_err(unavailable)?;
+    if free < MIN_FREE_BYTES {
         return Err(format!(
             "the database disk is full: {} KiB free, {} required",
-            room / 1024,
-            MIN_ROOM / 1024
+            free / 1024,
+            MIN_FREE_BYTES / 1024
         ));
     }
-    // The mark that is made each minute in any case. While nothing changes, nothing else would show that writing fails.
-    context.base.store.mark_alive(clock::now()).await.map_err(said)
+    // The same liveness mark that is written every minute. On an idle server, nothing else would reveal failing writes.
+    context.base.store.mark_alive(clock::now()).await.map_err(unavailable)
 }

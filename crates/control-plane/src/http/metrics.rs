@@ -1,4 +1,4 @@
-//! `GET /metrics`: the page for monitoring, with any role's token, or without one where `--public-metrics` says so.
+//! `GET /metrics`: requires a token of any role, unless `--public-metrics` is set.
 
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::{HeaderValue, header};
@@ -9,7 +9,6 @@ use server_base::http::problem::ApiError;
 use crate::http::Context;
 use crate::metrics::{CONTENT_TYPE, Snapshot, write};
 
-/// The page.
 pub(super) async fn show(State(context): State<Context>, request: Request) -> Result<Response, ApiError> {
     if !context.public_metrics {
         let (mut parts, _) = request.into_parts();

@@ -18,7 +18,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 use super::{Context, console, health, metrics, scopes};
 
-/// No answer takes longer, except a stream.
+/// Request timeout. It does not limit streamed response bodies.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The document that `GET /api/v1/openapi.json` returns.
@@ -29,7 +29,7 @@ pub fn openapi_document() -> OpenApi {
 }
 
 fn describe(resources: OpenApi) -> OpenApi {
-    openapi::complete(openapi::frame().nest(openapi::BASE, resources))
+    openapi::complete(openapi::base_document().nest(openapi::BASE, resources))
 }
 
 /// The API's router, and the document that describes it.
@@ -41,38 +41,38 @@ fn api(context: &Context) -> (Router<Context>, OpenApi) {
         .merge(fleet::api().with_state(context.fleet.context(base.clone())))
         .merge(hosting.unwrap_or_default())
         .merge(crate::sources::router().with_state(context.sources.clone()))
-        .layer(middleware::from_fn(in_time))
+        .layer(middleware::from_fn(with_timeout))
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .split_for_parts();
     let router = Router::new().nest(openapi::BASE, resources);
     (router.method_not_allowed_fallback(method_not_allowed), describe(document))
 }
 
-/// API and console.
+/// The router for the API and console.
 pub(crate) fn router(context: Context) -> Router {
-    // Compressing a stream of events or of lines would hold them back.
+    // Compression would buffer event and log streams.
     let lines = NotForContentType::const_new("application/x-ndjson");
-    let worth_it = DefaultPredicate::new().and(NotForContentType::SSE).and(lines);
+    let compressible = DefaultPredicate::new().and(NotForContentType::SSE).and(lines);
     let (api, document) = api(&context);
     // Layers and backups are compressed already.
     let bulk = hosting::registry_endpoint().merge(hosting::backup_endpoint());
-    let of_leader = |routes: Router<hosting::Context>| match &context.hosting {
+    let leader_only = |routes: Router<hosting::Context>| match &context.hosting {
         Some(hosting) => routes.with_state(hosting.context(context.base.clone())),
         None => Router::new(),
     };
-    api.layer(middleware::from_fn_with_state(context.base.clone(), idempotency::once))
-        .layer(middleware::from_fn(preconditions::gate))
-        .layer(Extension(preconditions::Versioned::of(&document)))
-        .layer(Extension(openapi::Text::of(&document)))
-        .merge(of_leader(hosting::host_endpoint()))
+    api.layer(middleware::from_fn_with_state(context.base.clone(), idempotency::middleware))
+        .layer(middleware::from_fn(preconditions::reject_unversioned))
+        .layer(Extension(preconditions::Versioned::from_document(&document)))
+        .layer(Extension(openapi::SerializedDocument::new(&document)))
+        .merge(leader_only(hosting::host_endpoint()))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
         .route("/metrics", get(metrics::show))
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(console::serve)
-        .layer(CompressionLayer::new().compress_when(worth_it))
-        .merge(of_leader(bulk))
-        .layer(middleware::from_fn_with_state(context.clone(), scopes::gate))
+        .layer(CompressionLayer::new().compress_when(compressible))
+        .merge(leader_only(bulk))
+        .layer(middleware::from_fn_with_state(context.clone(), scopes::enforce))
         .layer(middleware::from_fn(headers::secure))
         .with_state(context)
 }
@@ -81,7 +81,7 @@ async fn method_not_allowed() -> ApiError {
     ApiError::method_not_allowed()
 }
 
-async fn in_time(request: Request, next: Next) -> Response {
+async fn with_timeout(request: Request, next: Next) -> Response {
     // A file upload takes as long as it needs; the blob store ends one that stalls.
     if request.method() == axum::http::Method::PUT
         && ["/packages/", "/agent-binaries/"].iter().any(|it| request.uri().path().starts_with(it))

@@ -1,5 +1,5 @@
-//! The gate that every request passes. It looks up the route's rule and admits callers that have a scope only as the
-//! rule says. Without that admission, `Caller` refuses them, so a route without a rule is closed to them.
+//! Scope middleware for every request. It looks up the route's rule and admits scoped callers only as the rule allows.
+//! `Caller` rejects them without that admission, so a route without a rule is closed to them.
 
 mod fleet_rules;
 mod hosting_rules;
@@ -19,18 +19,18 @@ use server_base::http::request::Parameters;
 use super::Context;
 use objects::Object;
 
-/// What a caller that has a scope may do on a route. The handler checks the role in any case.
+/// What a scoped caller may do on a route. The handler always checks the role too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Rule {
     /// Nothing: the route concerns the whole installation.
     Unscoped,
     /// Everything: the route concerns only the caller, or nothing that is stored.
     Open,
-    /// The first path parameter names an object, which must be in the scope. Any other looks absent.
-    Own(Object),
+    /// The first path parameter names an object, which must be in the scope. Others are reported as not found.
+    InScope(Object),
     /// The handler filters its response and checks its request with `Caller::scope`.
     Filtered,
-    /// The same, and the query parameter `project` must be in the scope.
+    /// Like `Filtered`, and the query parameter `project` must be in the scope.
     ByProject,
 }
 
@@ -46,7 +46,7 @@ pub fn has_scope_rule(method: &str, route: &str) -> bool {
     rule(method, route).is_some()
 }
 
-pub(super) async fn gate(
+pub(super) async fn enforce(
     State(context): State<Context>,
     request: Request,
     next: Next,
@@ -59,14 +59,14 @@ pub(super) async fn gate(
         parts.extensions.insert(ScopesAdmitted);
     }
     match rule {
-        Rule::Own(object) => {
+        Rule::InScope(object) => {
             let parameters = RawPathParams::from_request_parts(&mut parts, &()).await.ok();
             let name = parameters.as_ref().and_then(|it| it.iter().next()).map_or("", |(_, value)| value);
-            require_own(&context, &mut parts, object, name).await?;
+            require_in_scope(&context, &mut parts, object, name).await?;
         }
         Rule::ByProject => {
             if let Some(name) = Parameters::from_request_parts(&mut parts, &()).await?.get("project") {
-                require_own(&context, &mut parts, Object::Project, name).await?;
+                require_in_scope(&context, &mut parts, Object::Project, name).await?;
             }
         }
         Rule::Unscoped | Rule::Open | Rule::Filtered => {}
@@ -74,7 +74,7 @@ pub(super) async fn gate(
     Ok(next.run(Request::from_parts(parts, body)).await)
 }
 
-async fn require_own(
+async fn require_in_scope(
     context: &Context,
     parts: &mut Parts,
     object: Object,

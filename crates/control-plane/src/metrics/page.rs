@@ -1,12 +1,12 @@
-//! The page in the OpenMetrics format. Every name on it is used by the alerts and the dashboard in docs/operations, or
-//! could be; a test holds both together.
+//! Encodes metrics in the OpenMetrics format. A test keeps their names consistent with the alerts and dashboard in
+//! docs/operations.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use fleet::metrics::OUTCOMES;
-use hosting::metrics::Hosting;
+use hosting::metrics::HostingMetrics;
 use model::ConfigState;
 use model::alert::Severity;
 use opamp_server::Transport;
@@ -19,12 +19,12 @@ use prometheus_client::registry::Registry;
 
 use super::Snapshot;
 
-/// The type of the page.
+/// The response's content type.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 const TRANSPORTS: [(&str, Transport); 2] = [("websocket", Transport::WebSocket), ("http", Transport::Http)];
 
-/// Writes the page.
+/// Encodes a snapshot.
 pub(crate) fn write(snapshot: Snapshot) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(snapshot));
@@ -40,7 +40,7 @@ impl Collector for Snapshot {
         self.hosting(&mut page)?;
         self.messages(&mut page)?;
         self.store(&mut page)?;
-        self.people(&mut page)?;
+        self.console(&mut page)?;
         self.process(&mut page)
     }
 }
@@ -56,12 +56,17 @@ impl Snapshot {
         ];
         page.gauges("muster_agents", "Known agents, by state", "state", states)?;
         let live = agents.connected + agents.silent;
-        let healths = [
+        let health_counts = [
             ("healthy", agents.healthy),
             ("unhealthy", agents.unhealthy),
             ("unknown", live.saturating_sub(agents.healthy + agents.unhealthy)),
         ];
-        page.gauges("muster_agents_health", "Connected and silent agents, by health", "health", healths)?;
+        page.gauges(
+            "muster_agents_health",
+            "Connected and silent agents, by health",
+            "health",
+            health_counts,
+        )?;
         let configs =
             ConfigState::ALL.map(|state| (state.as_str(), self.configs.get(&state).copied().unwrap_or(0)));
         page.gauges("muster_agents_config", "Agents, by configuration state", "state", configs)?;
@@ -78,7 +83,7 @@ impl Snapshot {
         let shed = ConstCounter::new(admission.shed());
         page.metric("muster_opamp_admissions_shed", "Agents told to retry by admission control", &shed)?;
         let enrolments = OUTCOMES.iter().zip(&self.fleet.counters().enrolments);
-        let enrolments = enrolments.map(|(word, count)| (*word, count.load(Ordering::Relaxed)));
+        let enrolments = enrolments.map(|(label_value, count)| (*label_value, count.load(Ordering::Relaxed)));
         page.counters("muster_enrolments", "Agent enrolment attempts, by outcome", "outcome", enrolments)
     }
 
@@ -93,21 +98,21 @@ impl Snapshot {
         let firing = |severity| self.firing.iter().filter(|it| **it == severity).count() as u64;
         let firing = Severity::ALL.map(|it| (it.as_str(), firing(it)));
         page.gauges("muster_alerts_firing", "Firing alerts, by severity", "severity", firing)?;
-        let Hosting {
+        let HostingMetrics {
             hosts,
             adopting,
             without_engine,
             services,
-            wanted,
+            desired: wanted,
             ready,
             deployments,
-            certificate_ends,
+            certificate_expiry: certificate_ends,
         } = hosting;
         page.gauges("muster_hosts", "Hosts, by state", "state", hosts.iter().copied())?;
-        let adopts = "Hosts with removals suspended until an operator allows them";
-        page.gauge("muster_hosts_adopting", adopts, *adopting as f64)?;
-        let lacks = "Connected hosts whose container engine is not responding";
-        page.gauge("muster_hosts_without_engine", lacks, *without_engine as f64)?;
+        let adopting_help = "Hosts with removals suspended until an operator allows them";
+        page.gauge("muster_hosts_adopting", adopting_help, *adopting as f64)?;
+        let no_engine_help = "Connected hosts whose container engine is not responding";
+        page.gauge("muster_hosts_without_engine", no_engine_help, *without_engine as f64)?;
         page.gauges("muster_services", "Services, by state", "state", services.iter().copied())?;
         let replicas = [("wanted", *wanted), ("ready", *ready)];
         page.gauges("muster_replicas", "Desired and ready replicas", "state", replicas)?;
@@ -123,9 +128,9 @@ impl Snapshot {
     }
 
     fn messages(&self, page: &mut Page<'_>) -> fmt::Result {
-        /// Name, help, and the count that is meant.
-        type Line = (&'static str, &'static str, fn(&Flow) -> &Count);
-        let flows: [Line; 6] = [
+        /// Metric name, help text and counter accessor.
+        type FlowMetric = (&'static str, &'static str, fn(&Flow) -> &Count);
+        let flows: [FlowMetric; 6] = [
             ("muster_opamp_messages_received", "Messages from agents", |flow| &flow.messages_in),
             ("muster_opamp_received_bytes", "Uncompressed bytes received from agents", |flow| &flow.bytes_in),
             ("muster_opamp_messages_sent", "Messages to agents", |flow| &flow.messages_out),
@@ -134,8 +139,9 @@ impl Snapshot {
             ("muster_opamp_heartbeats", "Messages processed without a state change", |flow| &flow.heartbeats),
         ];
         let traffic = self.fleet.traffic();
-        for (name, help, of) in flows {
-            let values = TRANSPORTS.map(|(word, transport)| (word, of(traffic.over(transport)).get()));
+        for (name, help, counter) in flows {
+            let values = TRANSPORTS
+                .map(|(label_value, transport)| (label_value, counter(traffic.over(transport)).get()));
             page.counters(name, help, "transport", values)?;
         }
         let refused = Reason::ALL.map(|reason| (reason.as_str(), traffic.refused(reason).get()));
@@ -146,12 +152,12 @@ impl Snapshot {
         page.gauge(
             "muster_write_behind_bytes",
             "Reported bytes waiting to be written to the database",
-            self.waiting_bytes as f64,
+            self.backlog_bytes as f64,
         )?;
         page.gauge(
             "muster_write_behind_age_seconds",
             "Age of the oldest unwritten change",
-            self.waiting_for.as_secs_f64(),
+            self.backlog_age.as_secs_f64(),
         )?;
         let failing = f64::from(u8::from(self.is_failing));
         page.gauge("muster_write_behind_failing", "1 while the database is not accepting writes", failing)?;
@@ -168,15 +174,15 @@ impl Snapshot {
         page.gauge("muster_disk_free_bytes", "Free space on the database disk", self.free_bytes as f64)
     }
 
-    fn people(&self, page: &mut Page<'_>) -> fmt::Result {
+    fn console(&self, page: &mut Page<'_>) -> fmt::Result {
         page.gauge("muster_event_streams", "Open console event streams", self.event_streams as f64)?;
         let failed = self.logins_failed;
         page.metric("muster_logins_failed", "Failed logins", &ConstCounter::new(failed))?;
-        if let Some(ends) = self.certificate_ends {
+        if let Some(expires_at) = self.certificate_expiry {
             page.gauge(
                 "muster_certificate_end_seconds",
                 "Server certificate expiry as a Unix timestamp",
-                ends as f64,
+                expires_at as f64,
             )?;
         }
         page.gauges(
@@ -203,7 +209,7 @@ impl Snapshot {
     }
 }
 
-/// The page that is being written.
+/// Helpers for encoding metrics.
 struct Page<'a>(DescriptorEncoder<'a>);
 
 impl Page<'_> {
@@ -223,7 +229,8 @@ impl Page<'_> {
         label: &str,
         values: impl IntoIterator<Item = (&'w str, u64)>,
     ) -> fmt::Result {
-        let values = values.into_iter().map(|(word, value)| (word, ConstGauge::new(value as f64)));
+        let values =
+            values.into_iter().map(|(label_value, value)| (label_value, ConstGauge::new(value as f64)));
         self.family(name, help, label, values)
     }
 
@@ -238,7 +245,7 @@ impl Page<'_> {
             name,
             help,
             label,
-            values.into_iter().map(|(word, value)| (word, ConstCounter::new(value))),
+            values.into_iter().map(|(label_value, value)| (label_value, ConstCounter::new(value))),
         )
     }
 
@@ -252,8 +259,8 @@ impl Page<'_> {
         let mut values = values.into_iter().peekable();
         let Some(kind) = values.peek().map(|(_, metric)| metric.metric_type()) else { return Ok(()) };
         let mut encoder = self.0.encode_descriptor(name, help, None, kind)?;
-        for (word, metric) in values {
-            metric.encode(encoder.encode_family(&[(label, word)])?)?;
+        for (label_value, metric) in values {
+            metric.encode(encoder.encode_family(&[(label, label_value)])?)?;
         }
         Ok(())
     }

@@ -1,24 +1,24 @@
-//! What the system says of this process, under the names that all programs use for it.
+//! Process metrics under their standard Prometheus names.
 
 use std::fs;
 use std::time::Duration;
 
-/// One look.
+/// A sample of the process's resource usage.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Process {
-    /// Time on processors, user and system.
+    /// User and system CPU time.
     pub(super) cpu: Duration,
     /// Resident memory in bytes.
     pub(super) resident: u64,
     /// Open file descriptors.
     pub(super) open_fds: u64,
-    /// How many there may be.
+    /// The file descriptor limit.
     pub(super) max_fds: u64,
 }
 
 impl Process {
-    /// What cannot be found out is 0.
-    pub(super) fn look() -> Self {
+    /// Samples the process. Unavailable values are 0.
+    pub(super) fn sample() -> Self {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kibibytes =
@@ -26,7 +26,7 @@ impl Process {
         Self {
             cpu: cpu().unwrap_or_default(),
             resident: kibibytes.unwrap_or(0) * 1024,
-            // The listing itself has one of them open.
+            // Reading the directory uses one descriptor itself.
             open_fds: fs::read_dir("/proc/self/fd").map_or(0, |all| (all.count() as u64).saturating_sub(1)),
             max_fds: max_fds(),
         }
@@ -48,8 +48,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_has_memory_descriptors_and_used_some_time() {
-        let process = Process::look();
+    fn reports_memory_descriptors_and_cpu_time() {
+        let process = Process::sample();
         assert!(process.cpu > Duration::ZERO && process.resident > 1 << 20, "{process:?}");
         assert!((3..=process.max_fds).contains(&process.open_fds), "{process:?}");
     }

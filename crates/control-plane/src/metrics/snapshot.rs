@@ -1,11 +1,11 @@
-//! What the page says, gathered when it is asked for: a query of the store, a walk over the live agents, a few loads.
+//! Metric values, collected on each scrape from the store, the live agents and a few atomics.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use fleet::metrics::Metrics;
-use hosting::metrics::Hosting;
+use hosting::metrics::HostingMetrics;
 use model::ConfigState;
 use model::alert::{Severity, State};
 use server_base::Context;
@@ -14,43 +14,42 @@ use store::{AgentCounts, StoreError};
 
 use super::process::Process;
 
-/// What is gathered.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(super) version: String,
     pub(super) agents: AgentCounts,
     pub(super) configs: HashMap<ConfigState, u64>,
-    /// `None` on a server that does not lead.
-    pub(super) hosting: Option<Hosting>,
+    /// `None` on a follower.
+    pub(super) hosting: Option<HostingMetrics>,
     /// The severities of the firing alerts.
     pub(super) firing: Vec<Severity>,
     pub(super) servers: usize,
     /// Live sessions over WebSocket and over HTTP.
     pub(super) sessions: [u64; 2],
     pub(super) fleet: Metrics,
-    pub(super) waiting_bytes: u64,
-    pub(super) waiting_for: Duration,
+    pub(super) backlog_bytes: u64,
+    pub(super) backlog_age: Duration,
     pub(super) is_failing: bool,
     pub(super) logins_failed: u64,
     pub(super) database_bytes: u64,
     pub(super) log_bytes: u64,
     pub(super) free_bytes: u64,
     pub(super) event_streams: u64,
-    pub(super) certificate_ends: Option<i64>,
+    pub(super) certificate_expiry: Option<i64>,
     pub(super) started: SystemTime,
     pub(super) process: Process,
 }
 
 impl Snapshot {
-    /// Looks at everything.
+    /// Collects all values.
     pub(crate) async fn take(
         base: &Context,
         cluster: &Cluster,
         fleet: Metrics,
-        hosting: Option<Hosting>,
+        hosting: Option<HostingMetrics>,
     ) -> Result<Self, StoreError> {
         let store = &base.store;
-        let (waiting_bytes, waiting_for) = fleet.write_backlog();
+        let (backlog_bytes, backlog_age) = fleet.write_backlog();
         let size = |suffix: &str| {
             let mut name = store.path().as_os_str().to_owned();
             name.push(suffix);
@@ -59,14 +58,14 @@ impl Snapshot {
         let firing = store.current_alerts().await?.into_iter().filter(|it| it.state() == State::Firing);
         Ok(Self {
             firing: firing.map(|it| it.condition.rule.severity()).collect(),
-            version: base.about.version.clone(),
+            version: base.info.version.clone(),
             agents: store.agent_counts().await?,
             configs: store.config_counts().await?,
             hosting,
             servers: cluster.members().len(),
             sessions: fleet.sessions(),
-            waiting_bytes,
-            waiting_for,
+            backlog_bytes,
+            backlog_age,
             is_failing: fleet.writes_failing(),
             fleet,
             logins_failed: base.logins_failed.load(Ordering::Relaxed),
@@ -74,9 +73,9 @@ impl Snapshot {
             log_bytes: size("-wal"),
             free_bytes: store.free_space().await?,
             event_streams: base.streams.count() as u64,
-            certificate_ends: base.certificates.as_ref().and_then(|source| source.ends()),
+            certificate_expiry: base.certificates.as_ref().and_then(|source| source.expires_at()),
             started: SystemTime::now().checked_sub(base.started.elapsed()).unwrap_or(SystemTime::UNIX_EPOCH),
-            process: Process::look(),
+            process: Process::sample(),
         })
     }
 }

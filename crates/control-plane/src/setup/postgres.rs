@@ -7,7 +7,7 @@ use super::{KEY_ID, SetupError, blocking};
 use crate::config::{Config, DatabaseUrl};
 use crate::installation::{self, LocateError};
 
-/// Loads the key and checks it against the database. In an empty database, the first server's key counts.
+/// Loads the key and checks it against the database. In an empty database, the first server's key wins.
 pub(super) async fn check(config: &Config, url: &DatabaseUrl) -> Result<MasterKey, SetupError> {
     let key = MasterKey::load_existing(&config.key_file)?;
     let (storage, probed) = (config.storage(), url.clone());
@@ -20,11 +20,11 @@ pub(super) async fn check(config: &Config, url: &DatabaseUrl) -> Result<MasterKe
     }
     let options = storage.options(OpenOptions::administer(storage.database(), config.version.clone()));
     let store = blocking(move || Store::open(options, server_base::clock::now())).await??;
-    let wanted = async {
+    let expected = async {
         store.swap_setting(KEY_ID, None, key.id().to_owned(), None).await?;
         store.setting(KEY_ID).await
     };
-    let wanted = wanted.await;
+    let expected = expected.await;
     blocking(move || store.close()).await?;
-    Ok(key.require(&config.key_file, &wanted?.unwrap_or_default())?)
+    Ok(key.require(&config.key_file, &expected?.unwrap_or_default())?)
 }

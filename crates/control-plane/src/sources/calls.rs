@@ -10,16 +10,16 @@ use server_base::http::caller::Caller;
 use server_base::http::openapi::BASE;
 use tower::ServiceExt as _;
 
-use super::Stop;
+use super::SyncError;
 
-pub(super) struct Calls {
+pub(super) struct LocalApi {
     pub(super) api: Router,
     pub(super) caller: Caller,
 }
 
-impl Calls {
-    /// `None` if there is no such thing.
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Stop> {
+impl LocalApi {
+    /// Returns `None` on 404.
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, SyncError> {
         self.call(Method::GET, path, Vec::new()).await
     }
 
@@ -29,7 +29,7 @@ impl Calls {
         method: Method,
         path: &str,
         body: &(impl Serialize + Sync),
-    ) -> Result<T, Stop> {
+    ) -> Result<T, SyncError> {
         self.call(method, path, serde_json::to_vec(body).map_err(temporary)?).await
     }
 
@@ -37,7 +37,7 @@ impl Calls {
         &self,
         path: &str,
         body: &(impl Serialize + Sync),
-    ) -> Result<T, Stop> {
+    ) -> Result<T, SyncError> {
         self.send(Method::POST, path, body).await
     }
 
@@ -46,7 +46,7 @@ impl Calls {
         method: Method,
         path: &str,
         body: Vec<u8>,
-    ) -> Result<T, Stop> {
+    ) -> Result<T, SyncError> {
         let request = Request::builder()
             .method(method.clone())
             .uri(format!("{BASE}{path}"))
@@ -63,11 +63,11 @@ impl Calls {
         }
         let detail =
             serde_json::from_slice::<Problem>(&bytes).map_or_else(|_| status.to_string(), |it| it.detail);
-        let can_pass = status.is_server_error() || matches!(status.as_u16(), 409 | 412);
-        Err(if can_pass { Stop::Temporary(detail) } else { Stop::Broken(detail) })
+        let is_transient = status.is_server_error() || matches!(status.as_u16(), 409 | 412);
+        Err(if is_transient { SyncError::Temporary(detail) } else { SyncError::Permanent(detail) })
     }
 }
 
-pub(super) fn temporary(error: impl std::fmt::Display) -> Stop {
-    Stop::Temporary(error.to_string())
+pub(super) fn temporary(error: impl std::fmt::Display) -> SyncError {
+    SyncError::Temporary(error.to_string())
 }

@@ -14,17 +14,17 @@ use api::impact::ImpactPreview;
 use bundle::Origin;
 use http::Method;
 use model::AssignmentState;
-use model::document::tree::{Meaning, Node, Value as Yaml};
+use model::document::tree::{Node, ResolvedScalar, Value as Yaml};
 use model::states::SourceState;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::calls::{Calls, temporary};
+use super::calls::{LocalApi, temporary};
 use super::git::Checkout;
-use super::{Attempt, Stop};
+use super::{Attempt, SyncError};
 
 const MANIFEST: &str = "muster.yaml";
-/// The most bytes of one file, and of all together.
+/// Maximum size of one file, and of all files together, in bytes.
 const MAX_FILE: u64 = 1 << 20;
 const MAX_FILES: usize = 64 << 20;
 
@@ -39,14 +39,14 @@ struct Manifest {
 struct Config {
     files: Vec<String>,
     #[serde(default)]
-    assignments: Vec<Wanted>,
+    assignments: Vec<ManifestAssignment>,
     #[serde(skip)]
     contents: Vec<NewFile>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct ManifestAssignment {
     selector: String,
     #[serde(default)]
     layer: bool,
@@ -56,13 +56,13 @@ struct Wanted {
     strategy: RolloutStrategy,
 }
 
-/// An assignment as it should be, and as it is if it exists.
+/// A desired assignment, and the existing one if any.
 type Step = (StagedAssignment, Option<AssignmentStatus>);
 
-pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Result<(), Stop> {
+pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Result<(), SyncError> {
     let (calls, path) = (attempt.calls, attempt.settings.path.clone());
     let loaded = tokio::task::spawn_blocking(move || load(&checkout, &path));
-    let mut configs = loaded.await.map_err(temporary)?.map_err(Stop::Broken)?;
+    let mut configs = loaded.await.map_err(temporary)?.map_err(SyncError::Permanent)?;
     let mut exists = Vec::new();
     for (name, config) in &mut configs {
         exists.push(check(calls, name, &mut config.contents).await?);
@@ -70,12 +70,12 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Resu
     let (mut others, mut steps) = (assignments(calls).await?, Vec::<Step>::new());
     for ((name, config), exists) in configs.into_iter().zip(exists) {
         let revision = save(attempt, &name, config.contents, exists).await?;
-        for Wanted { selector, layer, priority, batch_percent, strategy } in config.assignments {
+        for ManifestAssignment { selector, layer, priority, batch_percent, strategy } in config.assignments {
             let same = others
                 .iter()
                 .position(|it| it.config == name && it.selector == selector && it.layer == layer);
             let config = if layer { format!("layer/{name}") } else { name.clone() };
-            let wanted = StagedAssignment {
+            let desired = StagedAssignment {
                 config,
                 revision: Some(revision),
                 selector,
@@ -83,14 +83,14 @@ pub(super) async fn apply(attempt: &mut Attempt<'_>, checkout: Checkout) -> Resu
                 batch_percent,
                 strategy,
             };
-            steps.push((wanted, same.map(|index| others.remove(index))));
+            steps.push((desired, same.map(|index| others.remove(index))));
         }
     }
-    let left = others.iter().filter(|it| it.created_by == calls.caller.name());
-    let left = left.map(|it| {
+    let orphaned = others.iter().filter(|it| it.created_by == calls.caller.name());
+    let orphaned = orphaned.map(|it| {
         format!("assignment {} of {} is no longer in {MANIFEST} and was left as it is", it.id, it.config)
     });
-    attempt.status.warnings = left.collect();
+    attempt.status.warnings = orphaned.collect();
     let mut reasons = Vec::new();
     for step in &steps {
         reasons.extend(effects(calls, step).await?);
@@ -131,32 +131,32 @@ fn load(checkout: &Checkout, path: &str) -> Result<BTreeMap<String, Config>, Str
             config.contents.push(NewFile { name, content_type: None, body: read(path)? });
         }
         let mut seen = Vec::new();
-        for wanted in &mut config.assignments {
-            fleet::Runtime::check_rollout(wanted.batch_percent, &wanted.strategy)
+        for desired in &mut config.assignments {
+            fleet::Runtime::check_rollout(desired.batch_percent, &desired.strategy)
                 .map_err(|error| invalid(error.detail()))?;
             let selector =
-                model::Selector::parse(&wanted.selector).map_err(|error| invalid(&error.to_string()))?;
-            wanted.selector = selector.to_string();
-            if seen.contains(&(wanted.selector.clone(), wanted.layer)) {
+                model::Selector::parse(&desired.selector).map_err(|error| invalid(&error.to_string()))?;
+            desired.selector = selector.to_string();
+            if seen.contains(&(desired.selector.clone(), desired.layer)) {
                 return Err(invalid("two assignments have the same selector"));
             }
-            seen.push((wanted.selector.clone(), wanted.layer));
+            seen.push((desired.selector.clone(), desired.layer));
         }
     }
     Ok(configs)
 }
 
-/// A failure budget is a text, even if it looks like a number.
+/// Converts YAML to JSON. A failure budget stays a string, even if it looks like a number.
 fn to_json(key: &str, node: &Node) -> Value {
     match &node.value {
         Yaml::List(items) => items.iter().map(|it| to_json("", it)).collect(),
         Yaml::Map(entries) => {
             entries.iter().map(|it| (it.key.clone(), to_json(&it.key, &it.value))).collect()
         }
-        Yaml::Scalar(scalar) => match scalar.meaning() {
-            Meaning::Null => Value::Null,
-            Meaning::Bool(value) => value.into(),
-            Meaning::Int(number) if key != "failure_budget" => {
+        Yaml::Scalar(scalar) => match scalar.resolve() {
+            ResolvedScalar::Null => Value::Null,
+            ResolvedScalar::Bool(value) => value.into(),
+            ResolvedScalar::Int(number) if key != "failure_budget" => {
                 i64::try_from(number).unwrap_or(i64::MAX).into()
             }
             _ => scalar.text.clone().into(),
@@ -165,23 +165,29 @@ fn to_json(key: &str, node: &Node) -> Value {
 }
 
 /// Validates a configuration's files, and returns whether it exists. A single file keeps the name that it has there.
-async fn check(calls: &Calls, name: &str, files: &mut [NewFile]) -> Result<bool, Stop> {
+async fn check(calls: &LocalApi, name: &str, files: &mut [NewFile]) -> Result<bool, SyncError> {
     let stored: Option<ConfigDetail> = calls.get(&format!("/configs/{name}")).await?;
     if let ([file], Some([old])) = (&mut *files, stored.as_ref().map(|it| it.files.as_slice()))
         && old.name.is_empty()
     {
-        (file.name, file.content_type) = (String::new(), Some(old.content_type.clone()));
+        file.name = String::new();
+        file.content_type = Some(old.content_type.clone());
     }
     let request = CheckRequest { files: files.to_vec(), config: Some(name.to_owned()) };
     let check: Check = calls.post("/configs/check", &request).await?;
     match check.problems.iter().find(|it| it.severity == "error") {
-        Some(it) => Err(Stop::Broken(format!("{name}: {}:{}: {}", it.file, it.line, it.message))),
+        Some(it) => Err(SyncError::Permanent(format!("{name}: {}:{}: {}", it.file, it.line, it.message))),
         None => Ok(stored.is_some()),
     }
 }
 
 /// Returns the number of the revision with these files.
-async fn save(attempt: &Attempt<'_>, name: &str, files: Vec<NewFile>, exists: bool) -> Result<u32, Stop> {
+async fn save(
+    attempt: &Attempt<'_>,
+    name: &str,
+    files: Vec<NewFile>,
+    exists: bool,
+) -> Result<u32, SyncError> {
     let mut body = json!({ "message": attempt.message, "files": files });
     if exists {
         let path = format!("/configs/{name}/revisions");
@@ -191,7 +197,7 @@ async fn save(attempt: &Attempt<'_>, name: &str, files: Vec<NewFile>, exists: bo
     Ok(attempt.calls.post::<ConfigDetail>("/configs", &body).await?.summary.revision)
 }
 
-async fn assignments(calls: &Calls) -> Result<Vec<AssignmentStatus>, Stop> {
+async fn assignments(calls: &LocalApi) -> Result<Vec<AssignmentStatus>, SyncError> {
     let (mut all, mut path) = (Vec::new(), "/assignments?limit=500".to_owned());
     while let Some(page) = calls.get::<AssignmentStatusPage>(&path).await? {
         all.extend(page.items);
@@ -206,21 +212,22 @@ fn has_ended(assignment: &AssignmentStatus) -> bool {
     matches!(assignment.state.parse(), Ok(Aborted | RolledBack | RollingBack))
 }
 
-fn needs_rollout((wanted, known): &Step) -> bool {
-    known.as_ref().is_none_or(|it| {
-        Some(it.revision) != wanted.revision || (has_ended(it) && it.settled_revision != wanted.revision)
+fn needs_rollout((desired, existing): &Step) -> bool {
+    existing.as_ref().is_none_or(|it| {
+        Some(it.revision) != desired.revision || (has_ended(it) && it.settled_revision != desired.revision)
     })
 }
 
 /// What a step would delete or stop.
-async fn effects(calls: &Calls, step: &Step) -> Result<Vec<String>, Stop> {
-    let (StagedAssignment { config, revision, selector, priority, batch_percent, strategy }, known) =
+async fn effects(calls: &LocalApi, step: &Step) -> Result<Vec<String>, SyncError> {
+    let (StagedAssignment { config, revision, selector, priority, batch_percent, strategy }, existing) =
         step.clone();
-    if !needs_rollout(step) && known.as_ref().is_some_and(|it| priority.is_none_or(|own| own == it.priority))
+    if !needs_rollout(step)
+        && existing.as_ref().is_some_and(|it| priority.is_none_or(|own| own == it.priority))
     {
         return Ok(Vec::new());
     }
-    let (name, assignment) = (config.clone(), known.map(|it| it.id.clone()));
+    let (name, assignment) = (config.clone(), existing.map(|it| it.id.clone()));
     let request = StagedPreview {
         config,
         revision,
@@ -242,49 +249,49 @@ async fn effects(calls: &Calls, step: &Step) -> Result<Vec<String>, Stop> {
 }
 
 /// Returns the assignment and its revision.
-async fn roll_out(calls: &Calls, step: Step) -> Result<(String, u32), Stop> {
+async fn roll_out(calls: &LocalApi, step: Step) -> Result<(String, u32), SyncError> {
     let (is_needed, revision) = (needs_rollout(&step), step.0.revision.unwrap_or_default());
-    let (wanted, Some(known)) = &step else {
+    let (desired, Some(existing)) = &step else {
         return Ok((calls.post::<AssignmentStatus>("/assignments", &step.0).await?.id.clone(), revision));
     };
-    let (path, strategy) = (format!("/assignments/{}", known.id), wanted.strategy.clone());
-    let (priority, batch_percent) = (wanted.priority, wanted.batch_percent);
+    let (path, strategy) = (format!("/assignments/{}", existing.id), desired.strategy.clone());
+    let (priority, batch_percent) = (desired.priority, desired.batch_percent);
     // The revision comes first, so that a higher priority does not hand the old one to more agents in the meantime.
     if is_needed {
         let change = StagedRevision { revision, batch_percent, strategy: strategy.clone() };
         calls.post::<Value>(&format!("{path}/revision"), &change).await?;
     }
-    let (asked, set) = (json!(strategy), json!(known.strategy));
-    let differs = priority.is_some_and(|it| it != known.priority)
-        || batch_percent.is_some_and(|it| it != known.batch_percent)
-        || asked.as_object().into_iter().flatten().any(|(key, value)| set[key] != *value);
+    let (requested, set) = (json!(strategy), json!(existing.strategy));
+    let differs = priority.is_some_and(|it| it != existing.priority)
+        || batch_percent.is_some_and(|it| it != existing.batch_percent)
+        || requested.as_object().into_iter().flatten().any(|(key, value)| set[key] != *value);
     if differs {
         let patch = StagedPatch { selector: None, priority, batch_percent, strategy };
         calls.send::<Value>(Method::PATCH, &path, &patch).await?;
     }
-    Ok((known.id.clone(), revision))
+    Ok((existing.id.clone(), revision))
 }
 
-/// What has become of a commit's rollouts.
+/// Returns the state of a commit's rollouts.
 pub(super) async fn outcome(
-    calls: &Calls,
+    calls: &LocalApi,
     started: &[(String, u32)],
-) -> Result<(SourceState, Vec<String>), Stop> {
+) -> Result<(SourceState, Vec<String>), SyncError> {
     let (mut reasons, mut is_running, mut is_replaced) = (Vec::new(), false, false);
     for (id, revision) in started {
-        let Some(now) = calls.get::<AssignmentStatus>(&format!("/assignments/{id}")).await? else {
+        let Some(current) = calls.get::<AssignmentStatus>(&format!("/assignments/{id}")).await? else {
             is_replaced = true;
             continue;
         };
-        let state = now.state.parse::<AssignmentState>().ok();
-        if now.revision == *revision && now.settled_revision == Some(*revision) {
+        let state = current.state.parse::<AssignmentState>().ok();
+        if current.revision == *revision && current.settled_revision == Some(*revision) {
             continue;
-        } else if has_ended(&now) || state == Some(AssignmentState::Paused) {
+        } else if has_ended(&current) || state == Some(AssignmentState::Paused) {
             reasons.push(format!(
                 "the rollout of {} is {}; see muster assignments show {id}",
-                now.config, now.state
+                current.config, current.state
             ));
-        } else if now.revision == *revision && state == Some(AssignmentState::Rolling) {
+        } else if current.revision == *revision && state == Some(AssignmentState::Rolling) {
             is_running = true;
         } else {
             is_replaced = true;

@@ -1,5 +1,5 @@
-//! The task of one source: it looks for a new commit, applies it, and watches what that started. The status is stored at
-//! each step, so a restart repeats an interrupted sync and keeps watching a running deployment.
+//! The task of one source: polls for a new commit, applies it, and watches the resulting deployment or rollouts. The
+//! status is stored at each step, so a restart repeats an interrupted sync and keeps watching a running deployment.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,29 +11,31 @@ use server_base::http::caller::Caller;
 use server_base::{clock, lock};
 use tokio::time::Instant;
 
-use super::calls::{Calls, temporary};
+use super::calls::{LocalApi, temporary};
 use super::git::Git;
 use super::settings::Credentials;
-use super::{Approval, Attempt, Signal, Sources, Status, Stop, Stored, configs, project, short};
+use super::{
+    Approval, Attempt, Signal, Sources, Status, StoredSource, SyncError, configs, project, short_commit,
+};
 
-/// The shortest time between two looks at the repository, and at a deployment or rollout.
-const PAUSE: Duration = Duration::from_millis(500);
-/// The longest time between two looks at a deployment or rollout.
-const LONG_PAUSE: Duration = Duration::from_secs(15);
-/// When a source that does not poll retries a temporary failure.
-const RETRY: Duration = Duration::from_secs(60);
+/// Minimum interval between polls of the repository, and of a deployment or rollout.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum interval between polls of a deployment or rollout.
+const MAX_WATCH_INTERVAL: Duration = Duration::from_secs(15);
+/// Retry delay after a transient failure, for a source that does not poll.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-struct Follower {
+struct SourceTask {
     sources: Sources,
-    source: Stored,
+    source: StoredSource,
     signal: Arc<Signal>,
-    calls: Calls,
+    calls: LocalApi,
     credentials: Credentials,
 }
 
-pub(super) async fn run(sources: Sources, api: Router, source: Stored) {
+pub(super) async fn run(sources: Sources, api: Router, source: StoredSource) {
     let opened = Credentials::open(&sources.sealer, &source.row);
-    let (Ok(credentials), Ok(caller)) = (opened, Caller::of_server(format!("source/{}", source.row.name)))
+    let (Ok(credentials), Ok(caller)) = (opened, Caller::internal(format!("source/{}", source.row.name)))
     else {
         let text = "its credentials cannot be decrypted; remove the source and set it again".to_owned();
         let status = json!(Status { unreachable: Some(text), ..source.status.clone() }).to_string();
@@ -41,30 +43,30 @@ pub(super) async fn run(sources: Sources, api: Router, source: Stored) {
         return;
     };
     let signal = sources.signal(&source);
-    let mut follower = Follower { sources, source, signal, calls: Calls { api, caller }, credentials };
+    let mut task = SourceTask { sources, source, signal, calls: LocalApi { api, caller }, credentials };
     loop {
         let requested = {
-            let mut live = lock(&follower.signal.live);
+            let mut live = lock(&task.signal.live);
             live.is_busy = live.requested.is_some();
             live.requested.take()
         };
-        follower.look(requested).await;
-        lock(&follower.signal.live).is_busy = false;
-        follower.rest().await;
+        task.sync(requested).await;
+        lock(&task.signal.live).is_busy = false;
+        task.wait().await;
     }
 }
 
-impl Follower {
+impl SourceTask {
     /// Syncs the tip of the branch if it is new, if its last attempt did not finish, or on request.
-    async fn look(&mut self, requested: Option<Approval>) {
+    async fn sync(&mut self, requested: Option<Approval>) {
         let (settings, credentials) = (self.source.settings.clone(), self.credentials.clone());
         let mut status = self.source.status.clone();
-        let reached = async {
+        let connected = async {
             let git = Git::new(&self.sources.shared.directory, &settings, &credentials)?;
             Ok::<_, String>((git.head().await?, git))
         };
-        let (head, git) = match reached.await {
-            Ok(reached) => reached,
+        let (head, git) = match connected.await {
+            Ok(connected) => connected,
             Err(error) => return self.save(Status { unreachable: Some(error), ..status }).await,
         };
         lock(&self.signal.live).checked_at = Some(clock::now());
@@ -82,14 +84,15 @@ impl Follower {
         let applied = self.apply(git, &head, &requested.unwrap_or_default(), &mut status).await;
         let (state, reasons) = match applied {
             Ok(()) => (SourceState::Deploying, Vec::new()),
-            Err(Stop::NeedsApproval(reasons)) => (SourceState::Waiting, reasons),
-            Err(Stop::Broken(reason)) => (SourceState::Failed, vec![reason]),
-            Err(Stop::Temporary(reason)) => {
+            Err(SyncError::NeedsApproval(reasons)) => (SourceState::Waiting, reasons),
+            Err(SyncError::Permanent(reason)) => (SourceState::Failed, vec![reason]),
+            Err(SyncError::Temporary(reason)) => {
                 status.retry = true;
                 (SourceState::Failed, vec![reason])
             }
         };
-        (status.state, status.reasons) = (Some(state), reasons);
+        status.state = Some(state);
+        status.reasons = reasons;
         self.save(status).await;
     }
 
@@ -99,14 +102,15 @@ impl Follower {
         head: &str,
         approval: &Approval,
         status: &mut Status,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), SyncError> {
         let permit = self.sources.shared.checkouts.acquire().await.map_err(temporary)?;
         let checkout = git.check_out(head).await?;
-        (status.commit, status.subject) = (Some(checkout.commit.clone()), Some(checkout.subject.clone()));
+        status.commit = Some(checkout.commit.clone());
+        status.subject = Some(checkout.subject.clone());
         let mut attempt = Attempt {
             calls: &self.calls,
             settings: &self.source.settings,
-            message: format!("commit {}: {}", short(&checkout.commit), checkout.subject),
+            message: format!("commit {}: {}", short_commit(&checkout.commit), checkout.subject),
             approved: if approval.commit == checkout.commit { &approval.reasons } else { &[] },
             status,
         };
@@ -119,20 +123,21 @@ impl Follower {
     }
 
     /// Waits for the next poll, push or request, and meanwhile watches what the commit started.
-    async fn rest(&mut self) {
+    async fn wait(&mut self) {
         let (since, signal) = (Instant::now(), self.signal.clone());
         let has_failed = self.source.status.retry || self.source.status.unreachable.is_some();
         let period = match self.source.settings.poll_seconds {
-            0 if has_failed => RETRY,
+            0 if has_failed => RETRY_DELAY,
             0 => Duration::MAX,
             seconds => Duration::from_secs(seconds.into()),
         };
         loop {
             self.observe().await;
-            tokio::time::sleep(PAUSE).await;
-            let Some(left) = period.checked_sub(since.elapsed()) else { return };
-            let pause = if self.is_watching() { (since.elapsed() / 10).min(LONG_PAUSE) } else { RETRY };
-            if tokio::time::timeout(left.min(pause), signal.wake.notified()).await.is_ok() {
+            tokio::time::sleep(MIN_POLL_INTERVAL).await;
+            let Some(remaining) = period.checked_sub(since.elapsed()) else { return };
+            let pause =
+                if self.is_watching() { (since.elapsed() / 10).min(MAX_WATCH_INTERVAL) } else { RETRY_DELAY };
+            if tokio::time::timeout(remaining.min(pause), signal.wake.notified()).await.is_ok() {
                 return;
             }
         }
@@ -155,15 +160,16 @@ impl Follower {
             None => configs::outcome(&self.calls, &status.assignments).await,
         };
         let Ok((state, reasons)) = outcome else { return };
-        (status.state, status.reasons) = (Some(state), reasons);
+        status.state = Some(state);
+        status.reasons = reasons;
         if state == SourceState::Synced {
             status.synced_commit.clone_from(&status.commit);
         }
         self.save(status).await;
     }
 
-    /// Stores a status that differs, with an audit entry when a commit reaches an outcome. If that fails, the step is
-    /// repeated later.
+    /// Stores the status if it changed, with an audit entry when a commit reaches an outcome. If that fails, the step
+    /// is repeated later.
     async fn save(&mut self, status: Status) {
         let (old, name) = (&self.source.status, &self.source.row.name);
         if status == *old {
@@ -172,9 +178,9 @@ impl Follower {
         let is_outcome =
             matches!(status.state, Some(SourceState::Synced | SourceState::Failed | SourceState::Waiting));
         let entry = (is_outcome && (status.state, &status.commit) != (old.state, &old.commit)).then(|| {
-            let told =
+            let details =
                 json!({ "commit": status.commit, "state": status.state, "deployment": status.deployment });
-            self.calls.caller.entry("source.sync", format!("source/{name}")).with(None, Some(told))
+            self.calls.caller.entry("source.sync", format!("source/{name}")).with(None, Some(details))
         });
         if status.state() == SourceState::Failed && old.state() != SourceState::Failed {
             tracing::warn!("the Git source {name} failed; see muster sources show {name}");

@@ -17,12 +17,12 @@ use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 
-use super::Stop;
+use super::SyncError;
 use super::settings::Credentials;
 
-/// The most bytes of a commit, both as it is fetched and as it is checked out.
+/// Maximum size of a commit in bytes, both as fetched and as checked out.
 const MAX_BYTES: u64 = 512 << 20;
-/// The most bytes that a command may print, which bounds the number of files.
+/// Maximum output of a command in bytes, which bounds the number of files.
 const MAX_OUTPUT: u64 = 32 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_TIMEOUT: Duration = Duration::from_mins(10);
@@ -58,10 +58,10 @@ pub(super) struct Checkout {
     pub(super) subject: String,
 }
 
-/// Kills `git` with the helpers that it started.
-struct Group(Option<Pid>);
+/// Kills `git` and its helper processes on drop.
+struct ProcessGroup(Option<Pid>);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
             let _ = killpg(leader, Signal::SIGKILL);
@@ -100,38 +100,38 @@ impl<'a> Git<'a> {
             .ok_or_else(|| format!("the repository has no branch {}", self.settings.branch))
     }
 
-    /// Fetches the tip of the branch. `head` is what [`Self::head`] returned, and tells the hash function.
-    pub(super) async fn check_out(self, head: &str) -> Result<Checkout, Stop> {
+    /// Fetches the tip of the branch. `head` is the result of `Self::head`; its length determines the hash function.
+    pub(super) async fn check_out(self, head: &str) -> Result<Checkout, SyncError> {
         let format = if head.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
         self.run(&["init", "--quiet", "--bare", "--template=", format], QUERY_TIMEOUT)
             .await
-            .map_err(Stop::Temporary)?;
+            .map_err(SyncError::Temporary)?;
         let branch = format!("refs/heads/{}", self.settings.branch);
         let fetch = ["fetch", "--quiet", "--depth=1", "--no-tags", "--", &self.settings.url, &branch];
-        let too_large = || Stop::Broken(format!("the commit is larger than {} MiB", MAX_BYTES >> 20));
+        let too_large = || SyncError::Permanent(format!("the commit is larger than {} MiB", MAX_BYTES >> 20));
         tokio::select! {
-            fetched = self.run(&fetch, FETCH_TIMEOUT) => drop(fetched.map_err(Stop::Temporary)?),
+            fetched = self.run(&fetch, FETCH_TIMEOUT) => drop(fetched.map_err(SyncError::Temporary)?),
             () = self.until_too_large() => return Err(too_large()),
         }
         let sizes = self
             .run(&["ls-tree", "-r", "-t", "-l", "FETCH_HEAD"], QUERY_TIMEOUT)
             .await
-            .map_err(Stop::Broken)?;
+            .map_err(SyncError::Permanent)?;
         let sizes = sizes.lines().filter_map(|line| line.split_whitespace().nth(3)?.parse().ok());
         if sizes.fold(0, u64::saturating_add) > MAX_BYTES {
             return Err(too_large());
         }
         let unpack = ["--work-tree=files", "read-tree", "--reset", "-u", "FETCH_HEAD"];
-        self.run(&unpack, FETCH_TIMEOUT).await.map_err(Stop::Temporary)?;
+        self.run(&unpack, FETCH_TIMEOUT).await.map_err(SyncError::Temporary)?;
         let line = self
             .run(&["log", "-1", "--format=%H %s", "FETCH_HEAD"], QUERY_TIMEOUT)
             .await
-            .map_err(Stop::Broken)?;
+            .map_err(SyncError::Permanent)?;
         let (commit, subject) = line.split_once(' ').unwrap_or((&line, ""));
         Ok(Checkout {
             root: self.directory.path().join("files"),
             commit: commit.to_owned(),
-            subject: subject.chars().filter(|it| !model::name::is_unseen(*it)).take(100).collect(),
+            subject: subject.chars().filter(|it| !model::name::is_invisible(*it)).take(100).collect(),
             _directory: self.directory,
         })
     }
@@ -184,7 +184,7 @@ impl<'a> Git<'a> {
         let mut child = self.command().args(arguments).spawn().map_err(|error| {
             format!("cannot run git: {error}; the server needs Git 2.31 or newer, and ssh for SSH URLs")
         })?;
-        let mut group = Group(child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw));
+        let mut group = ProcessGroup(child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw));
         let (out, err) = (child.stdout.take(), child.stderr.take());
         let ended = async {
             let (out, err) = tokio::try_join!(read(out), read(err))?;
@@ -193,7 +193,7 @@ impl<'a> Git<'a> {
         let ended = tokio::time::timeout(limit, ended).await;
         let ended = ended.map_err(|_| format!("git did not finish within {} seconds", limit.as_secs()))?;
         let (status, out, err) = ended.map_err(|error| format!("git failed: {error}"))?;
-        // The ID is free for another process now.
+        // The process has exited, so its ID may be reused.
         group.0 = None;
         if status.success() { Ok(out) } else { Err(self.explain(err)) }
     }

@@ -1,4 +1,4 @@
-//! Push hooks. A verified one only makes the source look at its repository; its payload is never interpreted.
+//! Push hooks. A verified hook only triggers a poll of the repository; its payload is never interpreted.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
@@ -11,7 +11,7 @@ use server_base::http::request::PathPart;
 use super::Sources;
 use super::settings::Credentials;
 
-/// GitHub sends no more.
+/// GitHub's payload limit.
 const MAX_PAYLOAD: usize = 25 << 20;
 
 /// Receives a push event. The sender proves the hook's secret with `X-Hub-Signature-256` (GitHub), `X-Gitea-Signature`

@@ -14,16 +14,19 @@ use http::Method;
 use model::hosting::DeploymentState;
 use model::states::{ServiceChange, SourceState};
 
-use super::calls::{Calls, temporary};
+use super::calls::{LocalApi, temporary};
 use super::git::Checkout;
-use super::{Attempt, Stop};
+use super::{Attempt, SyncError};
 
 fn base(attempt: &Attempt<'_>) -> String {
     format!("/projects/{}", attempt.settings.project.as_deref().unwrap_or_default())
 }
 
 /// Packs and plans the project, and stores its blobs if it may be deployed.
-pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Result<DeployRequest, Stop> {
+pub(super) async fn prepare(
+    attempt: &mut Attempt<'_>,
+    checkout: Checkout,
+) -> Result<DeployRequest, SyncError> {
     let (calls, base, settings) = (attempt.calls, base(attempt), attempt.settings.clone());
     let variables: ProjectVariableList = calls.get(&format!("{base}/variables")).await?.unwrap_or_default();
     let variables = variables.items.into_iter().filter_map(|it| Some((it.name, it.value?))).collect();
@@ -32,17 +35,19 @@ pub(super) async fn prepare(attempt: &mut Attempt<'_>, checkout: Checkout) -> Re
         let root = format!("{}/", checkout.root.display());
         pack(&checkout, &settings, variables, &adoption.paths).map_err(|it| it.to_string().replace(&root, ""))
     });
-    let (mut request, mut blobs, empty_binds) = packed.await.map_err(temporary)?.map_err(Stop::Broken)?;
-    (request.message, request.keep_host_access) = (attempt.message.clone(), true);
+    let (mut request, mut blobs, empty_binds) =
+        packed.await.map_err(temporary)?.map_err(SyncError::Permanent)?;
+    request.message = attempt.message.clone();
+    request.keep_host_access = true;
 
     let mut plan: DeployPlan = calls.post(&format!("{base}/plan"), &request).await?;
     let mut reasons = Vec::new();
     if !plan.refusals.is_empty() {
-        // If allowing host access lifts the refusal, a person decides.
+        // If allowing host access lifts the refusal, require approval.
         request.allow_host_access = true;
         plan = calls.post(&format!("{base}/plan"), &request).await?;
         if !plan.refusals.is_empty() {
-            return Err(Stop::Temporary(plan.refusals.join("; ")));
+            return Err(SyncError::Temporary(plan.refusals.join("; ")));
         }
         for service in &plan.services {
             let access = service.changes.iter().filter(|it| it.starts_with("host access"));
@@ -94,26 +99,26 @@ fn pack(
 }
 
 /// Builds what the request needs and starts its deployment.
-pub(super) async fn deploy(attempt: &mut Attempt<'_>, mut request: DeployRequest) -> Result<(), Stop> {
+pub(super) async fn deploy(attempt: &mut Attempt<'_>, mut request: DeployRequest) -> Result<(), SyncError> {
     let (calls, base) = (attempt.calls, base(attempt));
     if request.build.is_some() {
         let builds: TaskList = calls.post(&format!("{base}/builds"), &request).await?;
         for build in builds.items {
             request.build.get_or_insert_default().ids.push(build.id.clone());
-            finish(calls, build).await?;
+            wait_for_build(calls, build).await?;
         }
         // The project can have changed during the builds.
         let plan: DeployPlan = calls.post(&format!("{base}/plan"), &request).await?;
         attempt.require_approval(plan.destructive)?;
     }
-    let begun: Option<Deployment> = calls.post(&format!("{base}/deployments"), &request).await?;
-    attempt.status.deployment = begun.map(|it| it.id);
+    let started: Option<Deployment> = calls.post(&format!("{base}/deployments"), &request).await?;
+    attempt.status.deployment = started.map(|it| it.id);
     attempt.status.uploads =
         request.uploads.into_iter().filter(|(_, it)| it.files > 0).map(|(path, _)| path).collect();
     Ok(())
 }
 
-async fn finish(calls: &Calls, mut build: Task) -> Result<(), Stop> {
+async fn wait_for_build(calls: &LocalApi, mut build: Task) -> Result<(), SyncError> {
     while build.finished_at.is_none() {
         tokio::time::sleep(Duration::from_millis(500)).await;
         build = calls
@@ -124,14 +129,14 @@ async fn finish(calls: &Calls, mut build: Task) -> Result<(), Stop> {
     let Task { service, state, id, .. } = build;
     match state.as_str() {
         "succeeded" => Ok(()),
-        _ => {
-            Err(Stop::Broken(format!("the build of {service} ended as {state}; see muster builds logs {id}")))
-        }
+        _ => Err(SyncError::Permanent(format!(
+            "the build of {service} ended as {state}; see muster builds logs {id}"
+        ))),
     }
 }
 
-/// What has become of a commit's deployment.
-pub(super) async fn outcome(calls: &Calls, id: &str) -> Result<(SourceState, Vec<String>), Stop> {
+/// Returns the state of a commit's deployment.
+pub(super) async fn outcome(calls: &LocalApi, id: &str) -> Result<(SourceState, Vec<String>), SyncError> {
     let deployment: Option<Deployment> = calls.get(&format!("/deployments/{id}")).await?;
     Ok(match deployment.and_then(|it| DeploymentState::of(&it.state)) {
         Some(DeploymentState::Running | DeploymentState::RollingBack) => (SourceState::Deploying, Vec::new()),

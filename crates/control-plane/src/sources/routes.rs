@@ -17,7 +17,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::settings::{self, Credentials};
-use super::{Approval, Sources, Status, Stored, hook};
+use super::{Approval, Sources, Status, StoredSource, hook};
 
 const MAX_SOURCES: usize = 500;
 
@@ -51,11 +51,11 @@ async fn show(
     let source = find(&sources, &name).await?;
     // A requested sync that ended during that read has stored a newer status.
     let was_busy = is_busy(&sources, &source);
-    let mut shown = describe(&sources, &caller, &find(&sources, &name).await?);
+    let mut response = describe(&sources, &caller, &find(&sources, &name).await?);
     if was_busy {
-        shown.state = SourceState::Syncing.into();
+        response.state = SourceState::Syncing.into();
     }
-    Ok(Json(shown))
+    Ok(Json(response))
 }
 
 /// Creates a Git source or replaces its settings, and syncs it. Whoever can push to the branch can then deploy.
@@ -70,7 +70,7 @@ async fn set(
     Body(mut new): Body<SetSource>,
 ) -> Result<Json<SavedSource>, ApiError> {
     caller.require(Role::Admin)?;
-    caller.require_person()?;
+    caller.require_session()?;
     settings::complete(&name, &mut new.settings)?;
     let _setting = sources.shared.setting.lock().await;
     let (mut old, others): (Vec<_>, Vec<_>) =
@@ -87,12 +87,12 @@ async fn set(
     }
     let mut credentials = Credentials::default();
     if let Some(old) = &old {
-        let kept = Credentials::open(&sources.sealer, &old.row)?;
+        let stored = Credentials::open(&sources.sealer, &old.row)?;
         // Credentials never follow a source to another address.
         credentials = if old.settings.url == new.settings.url {
-            kept
+            stored
         } else {
-            Credentials { hook_secret: kept.hook_secret, ..credentials }
+            Credentials { hook_secret: stored.hook_secret, ..credentials }
         };
     }
     credentials.update(&new)?;
@@ -112,12 +112,12 @@ async fn set(
         name,
         version,
     };
-    let told = json!({ "url": settings.url, "branch": settings.branch, "path": settings.path, "kind": settings.kind,
+    let details = json!({ "url": settings.url, "branch": settings.branch, "path": settings.path, "kind": settings.kind,
         "project": settings.project });
-    let entry = caller.entry("source.set", format!("source/{}", row.name)).with(None, Some(told));
+    let entry = caller.entry("source.set", format!("source/{}", row.name)).with(None, Some(details));
     sources.store.put_git_source(row.clone(), entry).await?;
     sources.shared.changed.notify_one();
-    saved.source = describe(&sources, &caller, &Stored { row, settings, status });
+    saved.source = describe(&sources, &caller, &StoredSource { row, settings, status });
     Ok(Json(saved))
 }
 
@@ -133,7 +133,7 @@ async fn remove(
     caller.require(Role::Admin)?;
     let entry = caller.entry("source.remove", format!("source/{name}"));
     if !sources.store.remove_git_source(name.clone(), entry).await? {
-        return Err(unknown(&name));
+        return Err(not_found(&name));
     }
     sources.shared.changed.notify_one();
     Ok(StatusCode::NO_CONTENT)
@@ -151,10 +151,10 @@ async fn sync(
     caller.require(Role::Operator)?;
     let source = find(&sources, &name).await?;
     sources.store.record_action(caller.entry("source.request-sync", format!("source/{name}"))).await?;
-    Ok(Json(request(&sources, &caller, &source, None)))
+    Ok(Json(request_sync(&sources, &caller, &source, None)))
 }
 
-/// Approves the listed effects of the commit that waits. It waits again if its plan has gained others. Requires an
+/// Approves the listed effects of the waiting commit. It waits again if its plan has gained other effects. Requires an
 /// operator's session.
 #[utoipa::path(post, path = "/sources/{name}/approve", operation_id = "approve_commit", tag = "sources",
     request_body = ApproveCommit, params(("name" = String, Path, description = "The source's name.")),
@@ -173,52 +173,60 @@ async fn approve(
         return Err(ApiError::conflict(text));
     }
     let approval = Approval { commit: body.commit, reasons: source.status.reasons.clone() };
-    let told = json!({ "commit": approval.commit, "effects": approval.reasons });
-    let entry = caller.entry("source.approve", format!("source/{name}")).with(None, Some(told));
+    let details = json!({ "commit": approval.commit, "effects": approval.reasons });
+    let entry = caller.entry("source.approve", format!("source/{name}")).with(None, Some(details));
     sources.store.record_action(entry).await?;
-    Ok(Json(request(&sources, &caller, &source, Some(approval))))
+    Ok(Json(request_sync(&sources, &caller, &source, Some(approval))))
 }
 
 /// A plain request does not withdraw an approval that is queued.
-fn request(sources: &Sources, caller: &Caller, source: &Stored, approval: Option<Approval>) -> Source {
+fn request_sync(
+    sources: &Sources,
+    caller: &Caller,
+    source: &StoredSource,
+    approval: Option<Approval>,
+) -> Source {
     let signal = sources.signal(source);
     let mut live = lock(&signal.live);
     live.requested = approval.or(live.requested.take()).or(Some(Approval::default()));
     drop(live);
     signal.wake.notify_one();
-    let mut shown = describe(sources, caller, source);
-    shown.state = SourceState::Syncing.into();
-    shown
+    let mut response = describe(sources, caller, source);
+    response.state = SourceState::Syncing.into();
+    response
 }
 
-async fn find(sources: &Sources, name: &str) -> Result<Stored, ApiError> {
-    sources.all().await?.into_iter().find(|it| it.row.name == name).ok_or_else(|| unknown(name))
+async fn find(sources: &Sources, name: &str) -> Result<StoredSource, ApiError> {
+    sources.all().await?.into_iter().find(|it| it.row.name == name).ok_or_else(|| not_found(name))
 }
 
-fn unknown(name: &str) -> ApiError {
+fn not_found(name: &str) -> ApiError {
     ApiError::not_found(format!("there is no source {name}"))
 }
 
-fn is_busy(sources: &Sources, source: &Stored) -> bool {
+fn is_busy(sources: &Sources, source: &StoredSource) -> bool {
     let signal = sources.signal(source);
     let live = lock(&signal.live);
     live.is_busy || live.requested.is_some()
 }
 
-fn describe(sources: &Sources, caller: &Caller, source: &Stored) -> Source {
-    let (mut shown, status) = (Source::default(), source.status.clone());
-    shown.state = if is_busy(sources, source) { SourceState::Syncing } else { status.state() }.into();
-    (shown.name, shown.settings) = (source.row.name.clone(), source.settings.clone());
-    (shown.commit, shown.subject, shown.synced_commit) =
-        (status.commit, status.subject, status.synced_commit);
-    // They can quote files and the values of variables.
+fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source {
+    let (mut response, status) = (Source::default(), source.status.clone());
+    response.state = if is_busy(sources, source) { SourceState::Syncing } else { status.state() }.into();
+    response.name = source.row.name.clone();
+    response.settings = source.settings.clone();
+    response.commit = status.commit;
+    response.subject = status.subject;
+    response.synced_commit = status.synced_commit;
+
+    // Reasons and warnings can quote files and variable values.
     if caller.role() >= Role::Operator {
-        (shown.reasons, shown.warnings) =
-            (status.unreachable.map_or(status.reasons, |it| vec![it]), status.warnings);
+        response.reasons = status.unreachable.map_or(status.reasons, |it| vec![it]);
+        response.warnings = status.warnings;
     }
-    shown.deployment = status.deployment;
-    shown.assignments = status.assignments.into_iter().map(|(id, _)| id).collect();
-    shown.checked_at = lock(&sources.signal(source).live).checked_at.map(clock::rfc3339);
-    shown.hook_url = format!("{}{BASE}/sources/{}/hook", sources.about.public_url, shown.name);
-    shown
+    response.deployment = status.deployment;
+    response.assignments = status.assignments.into_iter().map(|(id, _)| id).collect();
+    response.checked_at = lock(&sources.signal(source).live).checked_at.map(clock::rfc3339);
+    response.hook_url = format!("{}{BASE}/sources/{}/hook", sources.info.public_url, response.name);
+    response
 }

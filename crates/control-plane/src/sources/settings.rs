@@ -31,11 +31,11 @@ impl Credentials {
         sealer.seal(&format!("git-source/{name}"), &bytes).map_err(|it| ApiError::internal(&it))
     }
 
-    /// Takes over the credentials of a request, and checks that they suit its URL.
+    /// Applies the credentials of a request, and checks that they suit its URL.
     pub(super) fn update(&mut self, new: &SetSource) -> Result<(), ApiError> {
-        for (own, given) in [(&mut self.token, &new.token), (&mut self.ssh_key, &new.ssh_key)] {
+        for (stored, given) in [(&mut self.token, &new.token), (&mut self.ssh_key, &new.ssh_key)] {
             if let Some(given) = given.as_deref().map(str::trim) {
-                *own = (!given.is_empty()).then(|| given.replace("\r\n", "\n"));
+                *stored = (!given.is_empty()).then(|| given.replace("\r\n", "\n"));
             }
         }
         let is_ssh = is_ssh(&new.settings.url)?;
@@ -52,8 +52,8 @@ impl Credentials {
     }
 }
 
-fn require(holds: bool, field: &str, text: &str) -> Result<(), ApiError> {
-    if holds { Ok(()) } else { Err(ApiError::unprocessable(Some(field.to_owned()), text)) }
+fn require(condition: bool, field: &str, text: &str) -> Result<(), ApiError> {
+    if condition { Ok(()) } else { Err(ApiError::unprocessable(Some(field.to_owned()), text)) }
 }
 
 /// Checks everything but the URL and the credentials, and fills in the project's name.

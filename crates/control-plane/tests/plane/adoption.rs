@@ -1,4 +1,5 @@
-//! Data that exists before a deployment: foreign volumes and containers, Compose projects, and what the plan says of them.
+//! Data that exists before a deployment: foreign volumes, containers and Compose projects, and how the plan reports
+//! them.
 
 use host_proto::desired::{DesiredRun, MountSource};
 use host_proto::inventory::Inventory;
@@ -6,9 +7,9 @@ use host_proto::message::DockerFacts;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use testkit::{Fate, Machine, Opening, SimHost, until_async};
+use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until_async};
 
-use crate::hosts::{Api, Living, deployed};
+use crate::hosts::{Api, RunningHost, deploy_ok};
 use crate::world::World;
 
 const NAMED: &str =
@@ -16,7 +17,7 @@ const NAMED: &str =
 const STACK: &str = "{services: {db: {image: 'db:1', volumes: ['data:/data']}, \
     app: {image: 'app:1', depends_on: [db], volumes: ['./files:/files']}}, volumes: {data: {}}}";
 
-/// What `docker compose up` leaves of [`STACK`].
+/// The inventory that `docker compose up` leaves for `STACK`.
 fn compose_project() -> Value {
     let container = |service: &str, mounts: Value| {
         let compose = json!({"project": "shop", "service": service, "number": 1, "directory": "/srv/shop", "restart": "always"});
@@ -28,15 +29,16 @@ fn compose_project() -> Value {
 }
 
 /// A host that has reported this inventory.
-async fn host(world: &World, api: &Api<'_>, name: &str, inventory: Value, host_access: bool) -> Living {
+async fn host(world: &World, api: &Api<'_>, name: &str, inventory: Value, host_access: bool) -> RunningHost {
     let machine = Machine::named(name);
     let mut facts = machine.facts();
     facts.docker = facts.docker.map(|it| DockerFacts { host_access: Some(host_access), ..it });
-    let (answer, opening) = (api.join(&machine).await, Opening { facts: Some(facts), ..Opening::default() });
-    let host = SimHost::connect(world.console, answer.host_token.expose(), &machine, opening).await;
-    let seen = host.seen.clone();
-    seen.lock().unwrap().inventory = serde_json::from_value::<Inventory>(inventory).unwrap();
-    let host = Living { seen, task: tokio::spawn(host.live()) };
+    let (joined, opening) =
+        (api.join(&machine).await, HelloOptions { facts: Some(facts), ..HelloOptions::default() });
+    let host = SimHost::connect(world.console, joined.host_token.expose(), &machine, opening).await;
+    let observed = host.state.clone();
+    observed.lock().unwrap().inventory = serde_json::from_value::<Inventory>(inventory).unwrap();
+    let host = RunningHost { observed, task: tokio::spawn(host.run()) };
     until_async("its report", async || api.host(name).await.in_sync).await;
     host
 }
@@ -64,7 +66,7 @@ async fn deploy(api: &Api<'_>, request: Value) -> api::services::Deployment {
 }
 
 #[track_caller]
-fn says(line: &Value, text: &str) {
+fn assert_contains(line: &Value, text: &str) {
     assert!(line.as_str().is_some_and(|it| it.contains(text)), "{line} lacks {text:?}");
 }
 
@@ -72,11 +74,11 @@ fn says(line: &Value, text: &str) {
 async fn a_volume_that_a_foreign_container_writes_is_refused_unless_it_is_external() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _host = host(&world, &api, "h1", compose_project(), false).await;
     let (status, refused) = api.deploy(NAMED).await;
     assert_eq!(status, StatusCode::CONFLICT, "{refused}");
-    says(
+    assert_contains(
         &refused["detail"],
         "volume shop_data on h1 is in use by container shop-db-1; stop it first, take it over with muster adopt h1 shop",
     );
@@ -89,10 +91,13 @@ async fn a_volume_that_a_foreign_container_writes_is_refused_unless_it_is_extern
     );
 
     let unchanged = plan(&api, request(STACK)).await;
-    says(&unchanged["text"][0], "! h1 has a Docker Compose project shop");
-    says(&unchanged["destructive"][0], "(/srv/shop/files, ");
-    says(&unchanged["destructive"][0], "volume shop_data); to take it over, run: muster adopt h1 shop");
-    says(
+    assert_contains(&unchanged["text"][0], "! h1 has a Docker Compose project shop");
+    assert_contains(&unchanged["destructive"][0], "(/srv/shop/files, ");
+    assert_contains(
+        &unchanged["destructive"][0],
+        "volume shop_data); to take it over, run: muster adopt h1 shop",
+    );
+    assert_contains(
         &unchanged["destructive"][1],
         "db (`data`) starts on a new, empty volume; it does not use shop_data on h1",
     );
@@ -100,10 +105,10 @@ async fn a_volume_that_a_foreign_container_writes_is_refused_unless_it_is_extern
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_goes_to_the_host_that_has_its_volume_or_the_plan_says_why_not() {
+async fn service_is_placed_with_its_volume_or_plan_explains_why_not() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _h1 = host(&world, &api, "h1", json!({}), false).await;
     let h2 = host(&world, &api, "h2", json!({"volumes": ["shop_data"]}), false).await;
     let planned = plan(&api, request(NAMED)).await;
@@ -114,24 +119,27 @@ async fn a_service_goes_to_the_host_that_has_its_volume_or_the_plan_says_why_not
     );
     let pinned =
         |host: &str| NAMED.replace("image:", &format!("x-muster: {{placement: {{host: {host}}}}}, image:"));
-    says(
+    assert_contains(
         &plan(&api, request(&pinned("h1"))).await["destructive"][0],
         "shop_data on h2 is not used, because the placement excludes",
     );
 
     let _h3 = host(&world, &api, "h3", json!({"volumes": ["shop_data"]}), false).await;
-    api.gone("h2", h2).await;
-    says(&plan(&api, request(NAMED)).await["refusals"][0], "volume data exists on h2 and h3; choose one");
-    deployed(&api, &pinned("h3")).await;
+    api.disconnect("h2", h2).await;
+    assert_contains(
+        &plan(&api, request(NAMED)).await["refusals"][0],
+        "volume data exists on h2 and h3; choose one",
+    );
+    deploy_ok(&api, &pinned("h3")).await;
     assert_eq!(api.service("db").await.replicas[0].host, "h3");
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_plan_leads_with_empty_volumes_and_deleted_files() {
+async fn plan_lists_empty_volumes_and_deleted_files_first() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, admin) = (Api::of(&world).await, world.admin().await);
+    let (api, admin) = (Api::admin(&world).await, world.admin().await);
     let _host = host(&world, &api, "h1", json!({}), false).await;
     let mut archive = tar::Builder::new(Vec::new());
     for name in ["root/kept.txt", "root/photos/a.jpg"] {
@@ -157,12 +165,12 @@ async fn the_plan_leads_with_empty_volumes_and_deleted_files() {
         json!(["app (`./media`) starts on a new, empty directory; `./files` is kept"])
     );
     let mut other = with_upload(STACK, &"0".repeat(64));
-    says(
+    assert_contains(
         &plan(&api, other.clone()).await["text"][0],
         "! ./files: deletes the files of the previous upload that this one lacks",
     );
     other["upload_files"] = json!({"./files": ["kept.txt", "new.txt"]});
-    says(
+    assert_contains(
         &plan(&api, other).await["text"][0],
         "! ./files: deletes 1 file of the previous upload, unless changed on the host: photos/a.jpg;",
     );
@@ -174,17 +182,20 @@ async fn a_renamed_service_keeps_its_port_and_its_host_path() {
     const WEB: &str = "{x-muster: {allow_host_paths: true}, services: {web: {image: 'web:1', ports: ['80:80'], volumes: ['/srv/web:/d']}}}";
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let mut hosts = Vec::new();
     for name in ["h1", "h2"] {
         hosts.push(host(&world, &api, name, json!({}), false).await);
         api.call("PATCH", &format!("/hosts/{name}"), Some(json!({"allowed_paths": ["/srv"]}))).await;
     }
-    says(&plan(&api, request(WEB)).await["destructive"][0], "may be empty; if the data is on another host");
-    deployed(&api, &WEB.replace("image:", "x-muster: {placement: {host: h2}}, image:")).await;
+    assert_contains(
+        &plan(&api, request(WEB)).await["destructive"][0],
+        "may be empty; if the data is on another host",
+    );
+    deploy_ok(&api, &WEB.replace("image:", "x-muster: {placement: {host: h2}}, image:")).await;
     let renamed = WEB.replace("{web:", "{site:");
     assert_eq!(plan(&api, request(&renamed)).await["destructive"], json!([]));
-    deployed(&api, &renamed).await;
+    deploy_ok(&api, &renamed).await;
     assert_eq!(api.service("site").await.replicas[0].host, "h2");
     world.stop().await;
 }
@@ -193,39 +204,46 @@ async fn a_renamed_service_keeps_its_port_and_its_host_path() {
 async fn a_service_does_not_roll_back_onto_a_volume_that_another_has_taken_over() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _host = host(&world, &api, "h1", json!({}), false).await;
-    deployed(&api, NAMED).await;
-    deployed(&api, &NAMED.replace("{db: {", "{db: {image: 'proxy:1'}, postgres: {")).await;
+    deploy_ok(&api, NAMED).await;
+    deploy_ok(&api, &NAMED.replace("{db: {", "{db: {image: 'proxy:1'}, postgres: {")).await;
     let (status, refused) = api.call("POST", "/services/shop/db/rollback", Some(json!({}))).await;
     assert_eq!(status, StatusCode::CONFLICT, "{refused}");
-    says(&refused["detail"], "release 1 writes to volume shop_data, which now belongs to postgres");
+    assert_contains(
+        &refused["detail"],
+        "release 1 writes to volume shop_data, which now belongs to postgres",
+    );
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_volume_that_binds_a_host_path_is_that_path_and_an_exited_service_is_not_rerun_by_surprise() {
+async fn bind_volume_counts_as_host_path_and_exited_service_is_not_silently_rerun() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let mut inventory = compose_project();
     inventory["containers"][0]["mounts"][1] = json!({"storage": {"path": "/srv/pg"}, "target": "/data"});
-    (inventory["containers"][1]["running"], inventory["containers"][1]["compose"]["restart"]) =
-        (false.into(), "no".into());
+    inventory["containers"][1]["running"] = false.into();
+    inventory["containers"][1]["compose"]["restart"] = "no".into();
+
     let _host = host(&world, &api, "h2", inventory, true).await;
     let bound = STACK.replace("{data: {}}", "{data: {driver_opts: {type: none, o: bind, device: /srv/pg}}}");
     let planned = async |mut request: Value| {
         request["allow_host_access"] = true.into();
         plan(&api, request).await
     };
-    says(&planned(request(&bound)).await["refusals"][0], "/srv/pg on h2 is in use by container shop-db-1");
-    says(
+    assert_contains(
+        &planned(request(&bound)).await["refusals"][0],
+        "/srv/pg on h2 is in use by container shop-db-1",
+    );
+    assert_contains(
         &planned(adopt(&bound.replace("depends_on", "restart: always, depends_on"))).await["refusals"][0],
         "shop-app-1 has exited, but Muster would keep restarting app",
     );
     let init = planned(adopt(&bound)).await;
     assert_eq!(init["refusals"], json!([]));
-    says(&init["destructive"][1], "shop-app-1 has exited; app runs again");
+    assert_contains(&init["destructive"][1], "shop-app-1 has exited; app runs again");
     let once = planned(adopt(&bound.replace("depends_on", "restart: 'no', depends_on"))).await;
     assert_eq!((&once["refusals"], once["destructive"].as_array().unwrap().len()), (&json!([]), 1), "{once}");
     world.stop().await;
@@ -235,7 +253,7 @@ async fn a_volume_that_binds_a_host_path_is_that_path_and_an_exited_service_is_n
 async fn an_adoption_that_does_not_match_or_lacks_host_access_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _hosts = [
         host(&world, &api, "h1", compose_project(), false).await,
         host(&world, &api, "h2", compose_project(), true).await,
@@ -243,15 +261,15 @@ async fn an_adoption_that_does_not_match_or_lacks_host_access_is_refused() {
     let refusal = async |request: Value| plan(&api, request).await["refusals"][0].clone();
     let mut other = adopt(STACK);
     other["adopt"]["host"] = "h1".into();
-    says(&refusal(other.clone()).await, "sudo muster agent host-access allow");
+    assert_contains(&refusal(other.clone()).await, "sudo muster agent host-access allow");
     other["adopt"] = json!({"host": "h2", "project": "blog"});
-    says(&refusal(other).await, "h2 has no Docker Compose project blog");
-    says(
+    assert_contains(&refusal(other).await, "h2 has no Docker Compose project blog");
+    assert_contains(
         &refusal(adopt(NAMED)).await,
         "container shop-app-1 runs the service app, which these files do not define",
     );
     let wrong = STACK.replace("{data: {}}", "{data: {name: other}}");
-    says(
+    assert_contains(
         &refusal(adopt(&wrong)).await,
         "shop-db-1 mounts volume shop_data at /data, but the files mount something else",
     );
@@ -262,16 +280,24 @@ async fn an_adoption_that_does_not_match_or_lacks_host_access_is_refused() {
 async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_containers() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _h1 = host(&world, &api, "h1", json!({}), true).await;
     let h2 = host(&world, &api, "h2", compose_project(), true).await;
     let listed = async || api.call("GET", "/hosts/h2/compose-projects", None).await.1["items"][0].clone();
-    h2.seen.lock().unwrap().fates.insert("docker.io/library/db:2".to_owned(), Fate::Unhealthy);
-    h2.seen.lock().unwrap().fates.insert("docker.io/library/db:3".to_owned(), Fate::NoImage);
+    h2.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/db:2".to_owned(), ImageBehavior::Unhealthy);
+    h2.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/db:3".to_owned(), ImageBehavior::NoImage);
     assert_eq!(deploy(&api, adopt(&STACK.replace("db:1", "db:3"))).await.state, "rolled back");
     until_async("the adoption to be forgotten", async || listed().await["adopted_as"].is_null()).await;
     assert!(
-        h2.seen.lock().unwrap().states.iter().flat_map(|it| &it.takeovers).all(|it| !it.stop),
+        h2.observed.lock().unwrap().states.iter().flat_map(|it| &it.takeovers).all(|it| !it.stop),
         "a missing image stopped them"
     );
     let failed = deploy(&api, adopt(&STACK.replace("db:1", "db:2"))).await;
@@ -283,7 +309,7 @@ async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_contai
     assert_eq!(listed().await["running"], 2);
     assert_eq!(api.call("GET", "/projects/shop", None).await.1["volumes"], json!([]));
 
-    says(&plan(&api, adopt(STACK)).await["text"][0], "! stops shop-db-1, shop-app-1 on h2");
+    assert_contains(&plan(&api, adopt(STACK)).await["text"][0], "! stops shop-db-1, shop-app-1 on h2");
     assert_eq!(deploy(&api, adopt(STACK)).await.state, "done");
     assert_eq!((&listed().await["running"], &listed().await["adopted_as"]), (&json!(0), &json!("shop")));
     assert_eq!(api.deploy(STACK).await.0, StatusCode::NO_CONTENT, "the same files change nothing");
@@ -293,7 +319,7 @@ async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_contai
     let mut update = request(&STACK.replace("app:", "web:"));
     update["uploads"] = json!({"./files": {"chunks": [], "files": 1, "size_bytes": 1}});
     assert_eq!(deploy(&api, update).await.state, "done");
-    let states = h2.seen.lock().unwrap().states.clone();
+    let states = h2.observed.lock().unwrap().states.clone();
     let first = states.iter().find(|it| it.takeovers.iter().any(|it| it.stop)).unwrap();
     let prepared: Vec<_> = first.replicas.iter().map(|it| it.desired).collect();
     assert_eq!(
@@ -302,9 +328,12 @@ async fn an_adoption_uses_the_data_in_place_and_a_failed_one_restores_the_contai
         "the containers stop when the replicas are created and not started"
     );
     let last = states.last().unwrap();
-    let of = |service: &str| last.replicas.iter().find(|it| it.service == service).unwrap();
-    assert_eq!(of("web").mounts[0].source, MountSource::HostPath { path: "/srv/shop/files".to_owned() });
-    assert_eq!(of("db").inherited_volumes["/logs"], "a".repeat(64));
+    let replica_of = |service: &str| last.replicas.iter().find(|it| it.service == service).unwrap();
+    assert_eq!(
+        replica_of("web").mounts[0].source,
+        MountSource::HostPath { path: "/srv/shop/files".to_owned() }
+    );
+    assert_eq!(replica_of("db").inherited_volumes["/logs"], "a".repeat(64));
     assert!(last.volumes.iter().any(|it| it.name == "shop_data") && last.takeovers.is_empty(), "{last:?}");
     world.stop().await;
 }

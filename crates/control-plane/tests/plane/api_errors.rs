@@ -1,4 +1,4 @@
-//! Every error of the API is problem details, whoever finds it, and names what is wrong.
+//! Every API error is a problem details document that names the cause, whichever layer detects it.
 
 use api::problem::Problem;
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
@@ -15,7 +15,7 @@ impl Caller {
     async fn new(world: &World) -> Self {
         let password = world.first.admin_password.clone().unwrap();
         let login = api::session::Login { username: "admin".to_owned(), password, want_token: true };
-        let token = world.stranger().login(&login).await.unwrap().token.unwrap();
+        let token = world.anonymous_client().login(&login).await.unwrap().token.unwrap();
         Self { client: Client::new(), base: world.url() + "/api/v1", token }
     }
 
@@ -25,14 +25,14 @@ impl Caller {
     }
 }
 
-/// Sends it and checks the whole shape.
+/// Sends a request and asserts that the response is a well-formed problem.
 async fn problem(request: RequestBuilder, status: u16) -> Problem {
-    let answer = request.send().await.unwrap();
-    let url = answer.url().clone();
-    assert_eq!(answer.status().as_u16(), status, "{url}");
-    assert_eq!(answer.headers()["content-type"], "application/problem+json", "{url}");
-    assert_eq!(answer.headers()["cache-control"], "no-store", "{url}");
-    let problem: Problem = answer.json().await.unwrap();
+    let response = request.send().await.unwrap();
+    let url = response.url().clone();
+    assert_eq!(response.status().as_u16(), status, "{url}");
+    assert_eq!(response.headers()["content-type"], "application/problem+json", "{url}");
+    assert_eq!(response.headers()["cache-control"], "no-store", "{url}");
+    let problem: Problem = response.json().await.unwrap();
     let title = StatusCode::from_u16(status).unwrap().canonical_reason().unwrap();
     assert_eq!((problem.status, problem.title.as_str()), (status, title), "{url}");
     assert!(problem.kind.starts_with("urn:muster:problem:") && !problem.detail.is_empty(), "{problem:?}");
@@ -40,7 +40,7 @@ async fn problem(request: RequestBuilder, status: u16) -> Problem {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_query_parameter_is_named() {
+async fn error_names_invalid_query_parameter() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let caller = Caller::new(&world).await;
@@ -68,7 +68,7 @@ async fn a_wrong_query_parameter_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_does_not_exist_and_what_cannot_be_done_are_problems_too() {
+async fn not_found_and_method_not_allowed_are_problem_details() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let caller = Caller::new(&world).await;
@@ -87,7 +87,7 @@ async fn what_does_not_exist_and_what_cannot_be_done_are_problems_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_body_that_is_too_long_no_json_or_not_what_is_asked_for_is_a_problem() {
+async fn oversized_malformed_and_invalid_bodies_are_problem_details() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let caller = Caller::new(&world).await;
@@ -114,7 +114,7 @@ async fn a_body_that_is_too_long_no_json_or_not_what_is_asked_for_is_a_problem()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_path_that_is_no_utf_8_is_a_problem_too() {
+async fn non_utf8_path_is_problem_details() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let caller = Caller::new(&world).await;

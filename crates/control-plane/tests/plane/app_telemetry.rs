@@ -3,9 +3,9 @@
 use host_proto::desired::telemetry::Telemetry;
 use host_proto::message::Facts;
 use serde_json::json;
-use testkit::{Machine, Opening, until_async};
+use testkit::{HelloOptions, Machine, until_async};
 
-use crate::hosts::{Api, deployed, opened};
+use crate::hosts::{Api, deploy_ok, start_host_with};
 use crate::world::World;
 
 fn app(host: &str) -> String {
@@ -19,15 +19,17 @@ fn app(host: &str) -> String {
 async fn the_collector_follows_its_project_and_its_credentials_stay_secret() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_outdated, mut hosts) = (api.live_host("old").await, Vec::new());
     for machine in ["h1", "h2"].map(Machine::named) {
-        let opening =
-            Opening { facts: Some(Facts { telemetry: true, ..machine.facts() }), ..Opening::default() };
-        hosts.push(opened(&world, &api.join(&machine).await, &machine, opening).await);
+        let opening = HelloOptions {
+            facts: Some(Facts { telemetry: true, ..machine.facts() }),
+            ..HelloOptions::default()
+        };
+        hosts.push(start_host_with(&world, &api.join(&machine).await, &machine, opening).await);
     }
     assert!(api.deploy(&app("h2")).await.1.to_string().contains("muster telemetry set"));
-    for (change, words) in [
+    for (change, expected) in [
         (json!({ "endpoint": "otlp.example.com:4318" }), "OTLP/HTTP URL"),
         (json!({ "endpoint": "https://a.example/v1/traces" }), "without /v1/traces"),
         (
@@ -36,16 +38,16 @@ async fn the_collector_follows_its_project_and_its_credentials_stay_secret() {
         ),
         (json!({ "endpoint": "https://b.example" }), "belong to another backend"),
     ] {
-        let answer = api.call("PATCH", "/app-telemetry", Some(change)).await.1.to_string();
-        assert!(answer.contains(words), "{answer}");
+        let response = api.call("PATCH", "/app-telemetry", Some(change)).await.1.to_string();
+        assert!(response.contains(expected), "{response}");
     }
     assert!(api.deploy(&app("old")).await.1.to_string().contains("too old for this service"));
 
-    let counts = || hosts.iter().map(|it| it.seen.lock().unwrap().replicas.len()).collect::<Vec<_>>();
-    deployed(&api, &app("h2")).await;
+    let counts = || hosts.iter().map(|it| it.observed.lock().unwrap().replicas.len()).collect::<Vec<_>>();
+    deploy_ok(&api, &app("h2")).await;
     assert_eq!(counts(), [0, 2]);
     assert_eq!(api.deploy(&app("h2")).await.0, 204, "the same files change nothing");
-    let replicas = hosts[1].seen.lock().unwrap().last().replicas.clone();
+    let replicas = hosts[1].observed.lock().unwrap().last().replicas.clone();
     let web = replicas.iter().find(|it| it.service == "web").unwrap();
     let Some(Telemetry::Source { resource }) = &web.telemetry else { panic!("{web:?}") };
     assert_eq!(
@@ -60,9 +62,9 @@ async fn the_collector_follows_its_project_and_its_credentials_stay_secret() {
         assert!(status.is_success() && !body.to_string().contains("hush"), "{path}: {body}");
     }
 
-    deployed(&api, &app("h1")).await;
+    deploy_ok(&api, &app("h1")).await;
     until_async("the Collector to move", async || counts() == [2, 0]).await;
-    deployed(&api, &app("h1").replace("true", "false")).await;
+    deploy_ok(&api, &app("h1").replace("true", "false")).await;
     until_async("the Collector to go", async || counts() == [1, 0]).await;
     world.stop().await;
 }

@@ -1,4 +1,4 @@
-//! The audit trail: every write leaves an entry, none holds a secret, and it can be taken away as a file.
+//! The audit log: every write leaves an entry, no entry holds a secret, and the log can be exported.
 
 use api::Client;
 use api::audit::{AuditFilter, AuditItem};
@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use testkit::Operator;
 
 use crate::configs::{GOOD, file};
-use crate::fleet::first;
-use crate::world::{World, agent_when, full, uid};
+use crate::fleet::first_admin;
+use crate::world::{World, agent_when, full_report, uid};
 
-async fn trail(admin: &Client, filter: &AuditFilter) -> Vec<AuditItem> {
+async fn audit_entries(admin: &Client, filter: &AuditFilter) -> Vec<AuditItem> {
     admin.audit(filter, 100, None).await.unwrap().items
 }
 
@@ -24,26 +24,26 @@ async fn every_write_leaves_an_entry_and_no_entry_holds_a_secret() {
     admin.revoke_token(&enrolment.item.id).await.unwrap();
     let new = api::api_tokens::NewApiToken { label: "ci".into(), role: "operator".into(), expires_in: None };
     let token = admin.create_api_token(&new).await.unwrap();
-    let program = world.stranger().with_token(Some(token.token.clone()));
+    let token_client = world.anonymous_client().with_token(Some(token.token.clone()));
     let ann = world.user(&admin, "ann", "viewer").await;
-    world.stranger().with_token(Some(ann.clone())).logout().await.unwrap();
+    world.anonymous_client().with_token(Some(ann.clone())).logout().await.unwrap();
     let change = AccountChange { password: Some(NewPassword::Make(true)), ..AccountChange::default() };
     let password = admin.change_user("ann", &change).await.unwrap().password.unwrap();
     let mut agent = world.websocket().await;
-    agent.ask(&full(1)).await;
+    agent.round_trip(&full_report(1)).await;
     agent_when(&admin, 1, "the agent", |_| true).await;
     drop(agent);
     agent_when(&admin, 1, "its end", |agent| agent.summary.state == "disconnected").await;
-    program.forget_agent(&uid(1).to_string()).await.unwrap();
+    token_client.forget_agent(&uid(1).to_string()).await.unwrap();
     admin.revoke_api_token(&token.item.id).await.unwrap();
     admin.delete_user("ann").await.unwrap();
 
-    let all = trail(&admin, &AuditFilter::default()).await;
-    let told: Vec<_> =
+    let all = audit_entries(&admin, &AuditFilter::default()).await;
+    let actions: Vec<_> =
         all.iter().rev().map(|item| (item.actor.name.as_str(), item.action.as_str())).collect();
-    let by = format!("ci#{}", token.item.id);
+    let token_actor = format!("ci#{}", token.item.id);
     assert_eq!(
-        told,
+        actions,
         [
             ("muster", "user.create"),
             ("muster", "token.create"),
@@ -55,7 +55,7 @@ async fn every_write_leaves_an_entry_and_no_entry_holds_a_secret() {
             ("ann", "session.begin"),
             ("ann", "session.end"),
             ("admin", "user.change"),
-            (by.as_str(), "agent.forget"),
+            (token_actor.as_str(), "agent.forget"),
             ("admin", "api-token.revoke"),
             ("admin", "user.delete"),
         ]
@@ -67,21 +67,22 @@ async fn every_write_leaves_an_entry_and_no_entry_holds_a_secret() {
     }
     let filter =
         AuditFilter { object: Some("user".into()), actor: Some("ann".into()), ..AuditFilter::default() };
-    assert_eq!(trail(&admin, &filter).await.len(), 2);
+    assert_eq!(audit_entries(&admin, &filter).await.len(), 2);
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_trail_comes_in_pages_and_as_a_file() {
+async fn audit_log_is_paginated_and_exported() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
     let label = "=cmd|' /C calc'!A0, \"x\"";
     let new = api::api_tokens::NewApiToken { label: label.into(), role: "operator".into(), expires_in: None };
-    let program = world.stranger().with_token(Some(admin.create_api_token(&new).await.unwrap().token));
+    let token_client =
+        world.anonymous_client().with_token(Some(admin.create_api_token(&new).await.unwrap().token));
     for number in 0..4 {
         let new = api::tokens::NewToken { label: format!("t{number}"), ..Default::default() };
-        program.create_token(&new).await.unwrap();
+        token_client.create_token(&new).await.unwrap();
     }
     let filter = AuditFilter { action: Some("token".into()), ..AuditFilter::default() };
     let first = admin.audit(&filter, 3, None).await.unwrap();
@@ -91,8 +92,8 @@ async fn the_trail_comes_in_pages_and_as_a_file() {
 
     let export = async |format: &str| {
         let mut text = Vec::new();
-        let write = |piece: &[u8]| -> Result<(), api::ClientError> {
-            text.extend_from_slice(piece);
+        let write = |chunk: &[u8]| -> Result<(), api::ClientError> {
+            text.extend_from_slice(chunk);
             Ok(())
         };
         admin.export_audit(&filter, format, write).await.unwrap();
@@ -105,7 +106,7 @@ async fn the_trail_comes_in_pages_and_as_a_file() {
     let csv = export("csv").await;
     assert!(csv.starts_with("\u{feff}id,at,actor_kind,actor,address,action,object,before,after\r\n"));
     assert_eq!(csv.lines().count(), 6);
-    // No spreadsheet takes a name for a formula.
+    // Spreadsheets must not read a name as a formula.
     assert!(csv.contains("\"'=cmd|' /C calc'!A0, \"\"x\"\"#"), "{csv}");
     world.stop().await;
 }
@@ -114,15 +115,15 @@ async fn the_trail_comes_in_pages_and_as_a_file() {
 async fn a_search_does_not_confirm_what_is_masked_for_a_viewer() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let admin = first(&world).await;
-    let ann = admin.done("POST", "/users", json!({ "name": "ann", "role": "viewer" })).await;
+    let admin = first_admin(&world).await;
+    let ann = admin.call_ok("POST", "/users", json!({ "name": "ann", "role": "viewer" })).await;
     let viewer = Operator::log_in(world.console, "ann", ann["password"].as_str().unwrap()).await;
-    admin.done("POST", "/configs", json!({ "name": "shop", "files": file(GOOD) })).await;
-    let found = admin.done("GET", "/audit?q=SHOP", Value::Null).await;
+    admin.call_ok("POST", "/configs", json!({ "name": "shop", "files": file(GOOD) })).await;
+    let found = admin.call_ok("GET", "/audit?q=SHOP", Value::Null).await;
     let hash = found["items"][0]["after"]["hash"].as_str().unwrap();
     for (user, text, total) in [(&admin, hash, 1), (&viewer, "shop+admin", 1), (&viewer, hash, 0)] {
         assert_eq!(
-            user.done("GET", &format!("/audit?q={text}"), Value::Null).await["total"],
+            user.call_ok("GET", &format!("/audit?q={text}"), Value::Null).await["total"],
             total,
             "{text}"
         );

@@ -1,4 +1,4 @@
-//! Nothing that a checkout's Compose files name can lead out of it.
+//! No path in a checkout's Compose files can escape the checkout.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +7,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use bundle::{Options, Origin, Project};
 
 #[test]
-fn no_path_or_link_leads_out_of_a_checkout_and_modes_do_not_depend_on_the_umask() {
+fn paths_and_links_cannot_escape_checkout_and_modes_ignore_umask() {
     let dir = tempfile::tempdir().unwrap();
     let outer = dir.path().canonicalize().unwrap();
     let (root, app) = (outer.join("checkout"), outer.join("checkout/app"));

@@ -1,4 +1,4 @@
-//! Uploads, agent capabilities and truthful status in deployments, on simulated hosts.
+//! Uploads, agent capabilities and accurate status in deployments, on simulated hosts.
 
 use host_proto::ToServer;
 use host_proto::message::{DockerFacts, EngineMetrics, Metrics, ReplicaStatus};
@@ -6,9 +6,9 @@ use host_proto::report::{ReplicaReport, ReplicaState};
 use reqwest::StatusCode;
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use testkit::{Machine, Opening, SimHost, until_async};
+use testkit::{HelloOptions, Machine, SimHost, until_async};
 
-use crate::hosts::{Api, deployed};
+use crate::hosts::{Api, deploy_ok};
 use crate::world::World;
 
 const BIND: &str = "services: {web: {image: 'web:1', volumes: ['./a:/a:ro']}}";
@@ -22,13 +22,14 @@ fn engine(facts: Option<DockerFacts>) -> ToServer {
 async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_needs_it() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, admin) = (Api::of(&world).await, world.admin().await);
+    let (api, admin) = (Api::admin(&world).await, world.admin().await);
     let machine = Machine::named("released");
     let released = api.join(&machine).await;
     let mut host =
-        SimHost::connect(world.console, released.host_token.expose(), &machine, Opening::default()).await;
-    host.say(engine(Some(DockerFacts::default()))).await;
-    tokio::spawn(host.live());
+        SimHost::connect(world.console, released.host_token.expose(), &machine, HelloOptions::default())
+            .await;
+    host.send(engine(Some(DockerFacts::default()))).await;
+    tokio::spawn(host.run());
     let plan = json!({ "files": [{ "name": "compose.yaml", "text": BIND }] });
     let plan = async || api.call("POST", "/projects/shop/plan", Some(plan.clone())).await.1.to_string();
     until_async("a refusal", async || plan().await.contains("too old for this service")).await;
@@ -66,28 +67,28 @@ async fn unchanged_files_replace_a_failed_service_and_unknown_replicas_do_not_co
     const WEB: &str = "services: {web: {image: 'web:1'}}";
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let (machine, answer, host) = api.live_host("h1").await;
-    deployed(&api, WEB).await;
-    let spec = host.seen.lock().unwrap().last().replicas[0].clone();
-    api.gone("h1", host).await;
+    let api = Api::admin(&world).await;
+    let (machine, joined, host) = api.live_host("h1").await;
+    deploy_ok(&api, WEB).await;
+    let spec = host.observed.lock().unwrap().last().replicas[0].clone();
+    api.disconnect("h1", host).await;
     let status = |state| {
         let ids = (spec.replica_id.clone(), spec.service_id.clone(), spec.release_id.clone());
         ToServer::ReplicaStatus(ReplicaStatus {
-            replicas: vec![ReplicaReport::of(ids, &spec.spec_hash, state)],
+            replicas: vec![ReplicaReport::new(ids, &spec.spec_hash, state)],
         })
     };
     let mut host =
-        SimHost::connect(world.console, answer.host_token.expose(), &machine, Opening::default()).await;
-    host.say(status(ReplicaState::Restarting)).await;
+        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+    host.send(status(ReplicaState::Restarting)).await;
     until_async("the failure", async || api.service("web").await.state == "failed").await;
     assert_eq!(api.deploy(WEB).await.0, StatusCode::CREATED);
 
     let old_ready =
         async || api.call("GET", "/deployments/2", None).await.1["services"][0]["old_ready"].clone();
-    host.say(status(ReplicaState::Running)).await;
+    host.send(status(ReplicaState::Running)).await;
     until_async("the old release to serve", async || old_ready().await == 1).await;
-    host.say(engine(None)).await;
+    host.send(engine(None)).await;
     until_async("that to be unknown", async || old_ready().await == 0).await;
     world.stop().await;
 }
@@ -96,7 +97,7 @@ async fn unchanged_files_replace_a_failed_service_and_unknown_replicas_do_not_co
 async fn a_global_service_moves_neither_the_data_nor_the_other_services_of_its_project() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _hosts = [api.live_host("h1").await, api.live_host("h2").await];
     let mut hosts = std::collections::BTreeSet::new();
     for version in 1..=2 {
@@ -105,7 +106,7 @@ async fn a_global_service_moves_neither_the_data_nor_the_other_services_of_its_p
             "db": {"image": format!("db:{version}"), "volumes": ["./db:/db"]},
             "web": {"image": format!("web:{version}"), "depends_on": ["db"]},
         }});
-        deployed(&api, &text.to_string()).await;
+        deploy_ok(&api, &text.to_string()).await;
         for name in ["db", "web"] {
             hosts.extend(api.service(name).await.replicas.into_iter().map(|it| it.host));
         }

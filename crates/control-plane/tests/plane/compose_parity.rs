@@ -7,16 +7,16 @@ use host_proto::message::DockerFacts;
 use host_proto::report::{ReplicaReport, ReplicaState};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use testkit::{Fate, Machine, Opening, found};
+use testkit::{HelloOptions, ImageBehavior, Machine, until_some};
 
-use crate::hosts::{Api, Living, deployed, opened};
+use crate::hosts::{Api, RunningHost, deploy_ok, start_host_with};
 use crate::world::World;
 
 /// A service that is ready as soon as it runs.
 const WEB: &str = "image: 'web:1', healthcheck: {test: 'true'}";
 
-fn state(host: &Living) -> DesiredState {
-    host.seen.lock().unwrap().last().clone()
+fn state(host: &RunningHost) -> DesiredState {
+    host.observed.lock().unwrap().last().clone()
 }
 
 async fn post(api: &Api<'_>, path: &str, text: &str) -> Value {
@@ -28,18 +28,22 @@ async fn post(api: &Api<'_>, path: &str, text: &str) -> Value {
 async fn a_service_without_restart_completes_unless_it_replaces_one_that_kept_running() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, host) = api.live_host("h1").await;
-    host.seen.lock().unwrap().fates.insert("docker.io/library/init:1".to_owned(), Fate::Completes);
+    host.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/init:1".to_owned(), ImageBehavior::Completes);
     let text = format!("services: {{data: {{image: 'init:1'}}, web: {{{WEB}, depends_on: [data]}}}}");
-    deployed(&api, &text).await;
+    deploy_ok(&api, &text).await;
     let data = json!(api.service("data").await);
     assert_eq!((&data["state"], &data["replicas"][0]["state"]), (&json!("completed"), &json!("completed")));
     assert!(state(&host).replicas.iter().all(|it| it.restart.policy == RestartPolicy::UnlessCompleted));
     assert_eq!(api.deploy(&text).await.0, StatusCode::NO_CONTENT);
 
-    let (_, begun) = api.deploy(&text.replace("web:1", "init:1")).await;
-    let reason = api.outcome(&begun["id"]).await.reason.unwrap();
+    let (_, started) = api.deploy(&text.replace("web:1", "init:1")).await;
+    let reason = api.outcome(&started["id"]).await.reason.unwrap();
     assert!(
         reason.starts_with("web: it exited with code 0, but the previous release kept running"),
         "{reason}"
@@ -51,9 +55,9 @@ async fn a_service_without_restart_completes_unless_it_replaces_one_that_kept_ru
 async fn a_release_that_always_restarts_is_not_replaced_by_the_new_default() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _host = api.live_host("h1").await;
-    deployed(&api, &format!("services: {{web: {{{WEB}, restart: always}}}}")).await;
+    deploy_ok(&api, &format!("services: {{web: {{{WEB}, restart: always}}}}")).await;
     assert_eq!(api.deploy(&format!("services: {{web: {{{WEB}}}}}")).await.0, StatusCode::NO_CONTENT);
     world.stop().await;
 }
@@ -62,21 +66,21 @@ async fn a_release_that_always_restarts_is_not_replaced_by_the_new_default() {
 async fn the_plan_refuses_more_replicas_than_the_hosts_have_addresses_for() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _h1 = api.live_host("h1").await;
     let plan = async |text: &str| post(&api, "/projects/shop/plan", text).await;
     let two = |a: u32, b: u32| format!("services: {{a: {{{WEB}, scale: {a}}}, b: {{{WEB}, scale: {b}}}}}");
     assert_eq!(plan(&two(200, 53)).await["refusals"], json!([]));
     for (text, service) in [(two(300, 0), "a"), (two(200, 54), "b")] {
         let refusal = plan(&text).await["refusals"][0].to_string();
-        let why =
+        let expected =
             format!("{service}: no eligible host: h1 has room for only 253 containers on network default");
-        assert!(refusal.contains(&why), "{refusal}");
+        assert!(refusal.contains(&expected), "{refusal}");
     }
 
     // A /29 holds five.
     let full = two(4, 1) + "\nnetworks: {default: {ipam: {config: [{subnet: 172.29.0.0/29}]}}}";
-    deployed(&api, &full).await;
+    deploy_ok(&api, &full).await;
     let (status, refused) = api.call("POST", "/services/shop/a/scale", Some(json!({"replicas": 5}))).await;
     assert_eq!(status, StatusCode::CONFLICT, "{refused}");
     let update = full.replacen("image: 'web:1'", "image: 'web:2'", 1);
@@ -96,31 +100,34 @@ async fn the_plan_refuses_more_replicas_than_the_hosts_have_addresses_for() {
 async fn an_adopting_host_gets_no_address_that_an_unknown_container_has_and_no_stop_first_update() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let (machine, answer, host) = api.live_host("h1").await;
+    let api = Api::admin(&world).await;
+    let (machine, joined_host, host) = api.live_host("h1").await;
     let text = format!("services: {{web: {{{WEB}}}}}");
-    deployed(&api, &text).await;
+    deploy_ok(&api, &text).await;
     let [a, b, c, d] = state(&host).replicas[0].networks[0].ip.octets();
-    api.gone("h1", host).await;
-    // What deployments after the backup were given.
+    api.disconnect("h1", host).await;
+    // Addresses that were assigned to deployments after the backup.
     let later = [1, 2].map(|step| IpAddr::from([a, b, c, d + step]));
     let ids = ("rep_1".parse().unwrap(), "svc_1".parse().unwrap(), "rel_1".parse().unwrap());
     let unknown = ReplicaReport {
         container_id: Some("c0ffee".to_owned()),
         ip: Some(later[0]),
         other_ips: vec![later[1]],
-        ..ReplicaReport::of(ids, "h", ReplicaState::Running)
+        ..ReplicaReport::new(ids, "h", ReplicaState::Running)
     };
-    let opening =
-        Opening { applied: Some(("another".to_owned(), 3)), replicas: vec![unknown], ..Opening::default() };
-    let host = opened(&world, &answer, &machine, opening).await;
+    let opening = HelloOptions {
+        applied: Some(("another".to_owned(), 3)),
+        replicas: vec![unknown],
+        ..HelloOptions::default()
+    };
+    let host = start_host_with(&world, &joined_host, &machine, opening).await;
 
     let update = text.replace("web:1", "web:2");
     let stop_first = update.replace("image:", "x-muster: {update_order: stop_first}, image:");
     let refusal = post(&api, "/projects/shop/plan", &stop_first).await["refusals"][0].to_string();
     assert!(refusal.contains("muster hosts set h1 --adopting=false"), "{refusal}");
     assert_eq!(api.deploy(&update).await.0, StatusCode::CREATED);
-    let new = found("the new replica", async || {
+    let new = until_some("the new replica", async || {
         state(&host).replicas.into_iter().find(|it| it.image.reference.ends_with("web:2"))
     })
     .await;
@@ -132,14 +139,14 @@ async fn an_adopting_host_gets_no_address_that_an_unknown_container_has_and_no_s
 async fn replicas_have_the_labels_and_names_of_compose_and_other_projects_can_join_them() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let machine = Machine::named("h1");
     let mut facts = machine.facts();
     facts.docker = facts.docker.map(|it| DockerFacts { host_access: Some(true), ..it });
-    let opening = Opening { facts: Some(facts), ..Opening::default() };
-    let host = opened(&world, &api.join(&machine).await, &machine, opening).await;
+    let opening = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+    let host = start_host_with(&world, &api.join(&machine).await, &machine, opening).await;
     let text = format!("services: {{vpn: {{{WEB}, container_name: tunnel}}}}");
-    deployed(&api, &text).await;
+    deploy_ok(&api, &text).await;
     let first = state(&host);
     let labels = json!({"com.docker.compose.project": "shop", "com.docker.compose.service": "vpn", "com.docker.compose.container-number": "1"});
     assert_eq!(json!(first.replicas[0].labels), labels);
@@ -152,8 +159,8 @@ async fn replicas_have_the_labels_and_names_of_compose_and_other_projects_can_jo
     let guests = format!(
         "services: {{a: {{{WEB}, network_mode: 'container:tunnel'}}, b: {{{WEB}, network_mode: 'container:shop-vpn-1'}}}}"
     );
-    let begun = post(&api, "/projects/media/deployments", &guests).await;
-    assert_eq!(api.outcome(&begun["id"]).await.state, "done");
+    let started = post(&api, "/projects/media/deployments", &guests).await;
+    assert_eq!(api.outcome(&started["id"]).await.state, "done");
     let joined = |image: &str| {
         let replicas = state(&host).replicas;
         let owner = replicas.iter().find(|it| it.service == "vpn" && it.image.reference.ends_with(image))?;
@@ -164,7 +171,7 @@ async fn replicas_have_the_labels_and_names_of_compose_and_other_projects_can_jo
     let before = joined("web:1").unwrap();
     assert_eq!(post(&api, "/projects/media/plan", &guests).await["services"][0]["change"], "unchanged");
     assert_eq!(api.deploy(&text.replace("web:1", "web:2")).await.0, StatusCode::CREATED);
-    assert_ne!(found("the guests to follow", async || joined("web:2")).await, before);
+    assert_ne!(until_some("the guests to follow", async || joined("web:2")).await, before);
     world.stop().await;
 }
 
@@ -172,15 +179,15 @@ async fn replicas_have_the_labels_and_names_of_compose_and_other_projects_can_jo
 async fn a_deployment_onto_a_network_that_another_project_has_filled_ends_at_its_deadline() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _host = api.live_host("h1").await;
     let network = "networks: {default: {name: both, ipam: {config: [{subnet: 172.29.0.0/29}]}}}";
-    deployed(&api, &format!("services: {{web: {{{WEB}, scale: 5}}}}\n{network}")).await;
+    deploy_ok(&api, &format!("services: {{web: {{{WEB}, scale: 5}}}}\n{network}")).await;
     let guest = format!(
         "services: {{web: {{{WEB}, x-muster: {{deadline: 1s}}}}}}\nnetworks: {{default: {{name: both, external: true}}}}"
     );
-    let begun = post(&api, "/projects/guest/deployments", &guest).await;
-    let reason = api.outcome(&begun["id"]).await.reason.unwrap();
+    let started = post(&api, "/projects/guest/deployments", &guest).await;
+    let reason = api.outcome(&started["id"]).await.reason.unwrap();
     assert_eq!(reason, "web: timed out after 1 s waiting for a free address on its networks");
     world.stop().await;
 }

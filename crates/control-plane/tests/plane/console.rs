@@ -1,18 +1,18 @@
-//! The console's files and the headers that guard them.
+//! The console's assets and their security headers.
 
 use reqwest::StatusCode;
 
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_page_comes_with_a_strict_policy_and_a_path_that_is_no_file_is_the_console() {
+async fn pages_have_strict_csp_and_unknown_paths_serve_console() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let client = reqwest::Client::new();
     for path in ["/", "/agents/some-agent?x=1"] {
-        let answer = client.get(world.url() + path).send().await.unwrap();
-        assert_eq!(answer.status(), StatusCode::OK);
-        let header = |name: &str| answer.headers()[name].to_str().unwrap().to_owned();
+        let response = client.get(world.url() + path).send().await.unwrap();
+        assert_eq!(response.status(), StatusCode::OK);
+        let header = |name: &str| response.headers()[name].to_str().unwrap().to_owned();
         assert_eq!(header("content-type"), "text/html; charset=utf-8");
         assert_eq!(header("x-content-type-options"), "nosniff");
         assert_eq!(header("x-frame-options"), "DENY");
@@ -20,7 +20,7 @@ async fn every_page_comes_with_a_strict_policy_and_a_path_that_is_no_file_is_the
         let policy = header("content-security-policy");
         assert!(policy.contains("default-src 'none'") && policy.contains("script-src 'self'"), "{policy}");
         assert!(!policy.contains("unsafe"), "{policy}");
-        if let Some(tag) = answer.headers().get("etag") {
+        if let Some(tag) = response.headers().get("etag") {
             let again = client.get(world.url() + path).header("if-none-match", tag).send().await.unwrap();
             assert_eq!(again.status(), StatusCode::NOT_MODIFIED);
         }

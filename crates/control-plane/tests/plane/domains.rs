@@ -10,11 +10,11 @@ use host_proto::message::{CertFailed, CertFailure, CertIssued, Facts, IngressSta
 use host_proto::{Secret, ToServer};
 use serde_json::{Value, json};
 use testkit::certificates::Authority;
-use testkit::sim_host::Seen;
-use testkit::{Machine, Opening, SimHost, found, until_async};
+use testkit::sim_host::SimHostState;
+use testkit::{HelloOptions, Machine, SimHost, until_async, until_some};
 use tokio::sync::mpsc;
 
-use crate::hosts::{Api, deployed};
+use crate::hosts::{Api, deploy_ok};
 use crate::world::World;
 
 const NAME: &str = "shop.test";
@@ -24,7 +24,7 @@ fn web(version: u32, domains: &str) -> String {
 }
 
 struct IngressHost {
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<SimHostState>>,
     outbox: mpsc::UnboundedSender<ToServer>,
 }
 
@@ -33,16 +33,18 @@ impl IngressHost {
         api.call("PATCH", "/ingress", Some(json!({"acme_directory": "https://ca.invalid/dir"}))).await;
         let machine = Machine::named(name);
         let token = api.join(&machine).await.host_token;
-        let opening =
-            Opening { facts: Some(Facts { ingress: true, ..machine.facts() }), ..Opening::default() };
+        let opening = HelloOptions {
+            facts: Some(Facts { ingress: true, ..machine.facts() }),
+            ..HelloOptions::default()
+        };
         let mut host = SimHost::connect(world.console, token.expose(), &machine, opening).await;
         let (outbox, mut queue) = mpsc::unbounded_channel();
-        let this = Self { seen: host.seen.clone(), outbox };
+        let this = Self { seen: host.state.clone(), outbox };
         tokio::spawn(async move {
             loop {
                 tokio::select! {
-                    Ok(frame) = host.next() => host.obey(frame).await,
-                    Some(message) = queue.recv() => host.say(message).await,
+                    Ok(frame) = host.next() => host.handle(frame).await,
+                    Some(message) = queue.recv() => host.send(message).await,
                     else => return,
                 }
             }
@@ -52,7 +54,7 @@ impl IngressHost {
     }
 
     async fn state<T>(&self, find: impl Fn(DesiredState) -> Option<T>) -> T {
-        found("a desired state", async || find(self.seen.lock().unwrap().states.last()?.clone())).await
+        until_some("a desired state", async || find(self.seen.lock().unwrap().states.last()?.clone())).await
     }
 
     async fn order(&self) -> AcmeOrder {
@@ -68,12 +70,12 @@ impl IngressHost {
     }
 }
 
-async fn until_shown(api: &Api<'_>, path: &str, text: &str) {
+async fn until_response_contains(api: &Api<'_>, path: &str, text: &str) {
     until_async(text, async || api.call("GET", path, None).await.1.to_string().contains(text)).await;
 }
 
 #[track_caller]
-fn refused((status, body): (reqwest::StatusCode, Value), reason: &str) {
+fn assert_refused((status, body): (reqwest::StatusCode, Value), reason: &str) {
     assert!(status.is_client_error() && body.to_string().contains(reason), "{reason}: {status} {body}");
 }
 
@@ -81,12 +83,12 @@ fn refused((status, body): (reqwest::StatusCode, Value), reason: &str) {
 async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_hosts() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (first, second) =
         (IngressHost::join(&world, &api, "h1").await, IngressHost::join(&world, &api, "h2").await);
     let third = IngressHost::join(&world, &api, "h3").await;
     let (_, _, old_agent) = api.live_host("h4").await;
-    deployed(&api, &web(1, NAME)).await;
+    deploy_ok(&api, &web(1, NAME)).await;
     let lost = first.order().await;
     assert_eq!(second.state(|it| it.ingress).await.acme, None);
 
@@ -102,7 +104,7 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
         retry_after_ms: 0,
     };
     second.outbox.send(ToServer::CertFailed(failure)).unwrap();
-    until_shown(&api, "/domains", "wrong record").await;
+    until_response_contains(&api, "/domains", "wrong record").await;
     world.admin().await.retry_domain(NAME).await.unwrap();
     let next = second.state(|it| it.ingress?.acme?.orders.pop().filter(|it| *it != order)).await;
     let key = second.issue(&next, NAME);
@@ -110,7 +112,7 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
     first.state(|it| (it.ingress.is_none() && it.certificates.is_empty()).then_some(())).await;
     assert!(
         old_agent
-            .seen
+            .observed
             .lock()
             .unwrap()
             .states
@@ -129,11 +131,11 @@ async fn req_10_only_the_primarys_certificate_is_sealed_and_sent_to_ingress_host
 async fn bad_domains_and_certificates_are_refused_and_change_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let host = IngressHost::join(&world, &api, "h1").await;
-    deployed(&api, &web(1, NAME)).await;
+    deploy_ok(&api, &web(1, NAME)).await;
     host.issue(&host.order().await, "other.test");
-    until_shown(&api, "/domains", "it is not valid for shop.test").await;
+    until_response_contains(&api, "/domains", "it is not valid for shop.test").await;
     let before = api.call("GET", "/domains", None).await;
     assert_eq!(before.1["items"][0]["port"], 3000);
     for (compose, reason) in [
@@ -153,7 +155,7 @@ async fn bad_domains_and_certificates_are_refused_and_change_nothing() {
         ("services: {a: {image: a, ports: ['443:443']}}".to_owned(), "the ingress on h1 needs port 443"),
     ] {
         let body = json!({"files": [{"name": "compose.yaml", "text": compose}]});
-        refused(api.call("POST", "/projects/blog/deployments", Some(body)).await, reason);
+        assert_refused(api.call("POST", "/projects/blog/deployments", Some(body)).await, reason);
     }
     let ca = Authority::new("CA");
     let mismatched = json!({"chain_pem": ca.issue_pem(&[NAME]).0, "key_pem": ca.issue_pem(&[NAME]).1});
@@ -172,7 +174,7 @@ async fn bad_domains_and_certificates_are_refused_and_change_nothing() {
         ("PATCH", "/ingress", Some(json!({"trusted_proxies": ["lb"]})), "CIDR"),
         ("PATCH", "/ingress", Some(json!({"acme_directory": "http://ca.invalid"})), "https://"),
     ] {
-        refused(api.call(method, path, body).await, reason);
+        assert_refused(api.call(method, path, body).await, reason);
     }
     assert_eq!(api.call("GET", "/domains", None).await, before);
     world.stop().await;
@@ -182,9 +184,9 @@ async fn bad_domains_and_certificates_are_refused_and_change_nothing() {
 async fn a_replica_runs_until_every_ingress_host_has_released_it() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let first = IngressHost::join(&world, &api, "h1").await;
-    deployed(&api, &web(1, NAME)).await;
+    deploy_ok(&api, &web(1, NAME)).await;
     let silent = IngressHost::join(&world, &api, "h2").await;
     let old = first.state(|it| it.ingress?.routes.pop()?.upstreams.pop()).await.replica_id;
     first
@@ -200,7 +202,7 @@ async fn a_replica_runs_until_every_ingress_host_has_released_it() {
         .state(|it| it.ingress?.routes.pop()?.upstreams.iter().map(|it| it.port).eq([4000]).then_some(()))
         .await;
     for (name, host) in [("h1", &first), ("h2", &silent)] {
-        until_shown(&api, "/deployments", &format!("the ingress on {name}")).await;
+        until_response_contains(&api, "/deployments", &format!("the ingress on {name}")).await;
         assert!(first.state(Some).await.replicas.iter().any(|it| it.replica_id == old));
         host.outbox.send(ToServer::IngressStatus(IngressStatus::default())).unwrap();
     }
@@ -212,21 +214,21 @@ async fn a_replica_runs_until_every_ingress_host_has_released_it() {
 async fn a_domain_that_the_hosts_cannot_serve_is_not_added() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _old_agent = api.live_host("h1").await;
-    deployed(&api, &web(1, "[]")).await;
+    deploy_ok(&api, &web(1, "[]")).await;
     let new = Some(json!({"name": NAME, "project": "shop", "service": "web"}));
-    refused(api.call("POST", "/domains", new.clone()).await, "no host can serve domains");
+    assert_refused(api.call("POST", "/domains", new.clone()).await, "no host can serve domains");
     let _host = IngressHost::join(&world, &api, "h2").await;
-    refused(api.call("POST", "/domains", new.clone()).await, "too old");
-    deployed(&api, "services: {web: {image: web, ports: ['80:80'], x-muster: {placement: {host: h2}}}}")
+    assert_refused(api.call("POST", "/domains", new.clone()).await, "too old");
+    deploy_ok(&api, "services: {web: {image: web, ports: ['80:80'], x-muster: {placement: {host: h2}}}}")
         .await;
-    refused(api.call("POST", "/domains", new).await, "the ingress on h2 needs port 80");
+    assert_refused(api.call("POST", "/domains", new).await, "the ingress on h2 needs port 80");
     world.stop().await;
 }
 
-/// A CA that wants every certificate renewed at once. Returns its directory URL.
-async fn impatient_ca(authority: &Authority) -> String {
+/// Starts a CA that asks for immediate renewal of every certificate. Returns its directory URL.
+async fn early_renewal_ca(authority: &Authority) -> String {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}/acme", listener.local_addr().unwrap());
@@ -251,11 +253,11 @@ async fn a_certificates_expiry_is_a_metric_and_it_is_renewed_when_the_ca_asks() 
     let world =
         World::with(control_plane::RawConfig { public_metrics: true, ..crate::world::settings(dir.path()) })
             .await;
-    let (api, authority) = (Api::of(&world).await, Authority::new("CA"));
+    let (api, authority) = (Api::admin(&world).await, Authority::new("CA"));
     let host = IngressHost::join(&world, &api, "h1").await;
-    let ca = json!({"acme_directory": impatient_ca(&authority).await, "acme_ca_pem": authority.pem()});
+    let ca = json!({"acme_directory": early_renewal_ca(&authority).await, "acme_ca_pem": authority.pem()});
     assert!(api.call("PATCH", "/ingress", Some(ca)).await.0.is_success());
-    deployed(&api, &web(1, NAME)).await;
+    deploy_ok(&api, &web(1, NAME)).await;
     let (first, key) = (host.order().await, rcgen::KeyPair::generate().unwrap());
     let mut params = rcgen::CertificateParams::new([NAME.to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(2100, 1, 1);

@@ -1,9 +1,9 @@
-//! Live hints: who changed, and where one stands after a break.
+//! The event stream: change notifications, and resuming after a disconnect.
 
 use reqwest::Response;
-use testkit::soon;
+use testkit::with_deadline;
 
-use crate::world::{World, full, uid};
+use crate::world::{World, full_report, uid};
 
 struct Stream {
     response: Response,
@@ -14,7 +14,7 @@ impl Stream {
     async fn open(world: &World, last_id: Option<&str>) -> Self {
         let password = world.first.admin_password.clone().unwrap();
         let login = api::session::Login { username: "admin".to_owned(), password, want_token: true };
-        let token = world.stranger().login(&login).await.unwrap().token.unwrap();
+        let token = world.anonymous_client().login(&login).await.unwrap().token.unwrap();
         let mut request = reqwest::Client::new().get(world.url() + "/api/v1/events").bearer_auth(token);
         if let Some(id) = last_id {
             request = request.header("last-event-id", id);
@@ -26,10 +26,10 @@ impl Stream {
         stream
     }
 
-    /// Reads until the text holds this; gives everything so far and forgets it.
-    async fn until(&mut self, what: &str) -> String {
-        soon(what, async {
-            while !(self.text.contains(what) && self.text.ends_with("\n\n")) {
+    /// Reads until the buffer contains `expected`, then returns and clears the buffer.
+    async fn until(&mut self, expected: &str) -> String {
+        with_deadline(expected, async {
+            while !(self.text.contains(expected) && self.text.ends_with("\n\n")) {
                 let chunk = self.response.chunk().await.unwrap().expect("the stream goes on");
                 self.text.push_str(std::str::from_utf8(&chunk).unwrap());
             }
@@ -44,38 +44,41 @@ fn id_in(text: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_listener_hears_who_changed_and_resumes_after_a_break() {
+async fn subscriber_receives_changes_and_resumes() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let mut stream = Stream::open(&world, None).await;
     let mut first = world.websocket().await;
-    first.ask(&full(1)).await;
+    first.round_trip(&full_report(1)).await;
     let text = stream.until(&uid(1).to_string()).await;
     assert!(text.contains("event: agents\n"), "{text}");
     let id = id_in(&text);
     drop(stream);
     let mut second = world.websocket().await;
-    second.ask(&full(2)).await;
+    second.round_trip(&full_report(2)).await;
     let mut stream = Stream::open(&world, Some(&id)).await;
     stream.until(&uid(2).to_string()).await;
-    // Someone from another life of the server reads everything again.
-    let mut lost = Stream::open(&world, Some("0-17")).await;
-    lost.until("event: reset\n").await;
+    // A subscriber from another server epoch gets a reset.
+    let mut stale = Stream::open(&world, Some("0-17")).await;
+    stale.until("event: reset\n").await;
     drop((first, second));
     let text = stream.until(&uid(2).to_string()).await;
     assert!(id_in(&text) != id);
     world.stop().await;
-    // A server that stops does not wait for those who listen.
-    soon("the end of the stream", async { while let Ok(Some(_)) = stream.response.chunk().await {} }).await;
+    // Shutdown does not wait for subscribers.
+    with_deadline("the end of the stream", async {
+        while let Ok(Some(_)) = stream.response.chunk().await {}
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_with_an_open_console_stops_at_once() {
+async fn open_event_stream_does_not_delay_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let _open = Stream::open(&world, None).await;
-    let begun = std::time::Instant::now();
+    let started = std::time::Instant::now();
     world.stop().await;
-    // Connections that do not end are given three seconds.
-    assert!(begun.elapsed() < std::time::Duration::from_millis(2500), "{:?}", begun.elapsed());
+    // Connections that stay open get a three-second drain timeout.
+    assert!(started.elapsed() < std::time::Duration::from_millis(2500), "{:?}", started.elapsed());
 }

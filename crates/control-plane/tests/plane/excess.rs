@@ -1,56 +1,57 @@
-//! Hosts that say too much, too quickly, or what cannot be: the server keeps and shows what a host may say, and goes on.
+//! Hosts that send oversized, too frequent or impossible data: the server bounds what it stores and shows, and keeps
+//! running.
 
 use std::time::{Duration, Instant};
 
-use host_proto::limits::{HOST_LOG_LINES, MAX_MESSAGE, MESSAGES_AT_ONCE, MESSAGES_PER_SECOND, NAME};
+use host_proto::limits::{HOST_LOG_LINES, MAX_MESSAGE, MAX_NAME_CHARS, MESSAGE_BURST, MESSAGES_PER_SECOND};
 use host_proto::message::{
     ErrorCode, HostLogLevel, HostLogLine, HostLogSource, HostLogsTail, HostMetrics, Metrics, Ping,
 };
 use host_proto::{ToAgent, ToServer};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use testkit::{Machine, Opening, SimHost, found, soon, within};
+use testkit::{HelloOptions, Machine, SimHost, until_some, with_deadline, within};
 
 use crate::hosts::Api;
 use crate::world::World;
 
-async fn shown(api: &Api<'_>) -> Value {
+async fn get_host(api: &Api<'_>) -> Value {
     let (status, body) = api.call("GET", "/hosts/h1", None).await;
     assert_eq!(status, StatusCode::OK, "{body}");
     body
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_host_is_has_a_length_and_more_memory_than_it_has_is_not_free() {
+async fn host_facts_are_truncated_and_free_memory_is_capped() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let machine = Machine::named("h1");
-    let answer = api.join(&machine).await;
+    let joined = api.join(&machine).await;
     let mut facts = machine.facts();
     facts.os_release = "\u{1b}]0;owned\u{7}".repeat(100_000);
-    let opening = Opening { facts: Some(facts), ..Opening::default() };
-    let mut host = SimHost::connect(world.console, answer.host_token.expose(), &machine, opening).await;
+    let opening = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+    let mut host = SimHost::connect(world.console, joined.host_token.expose(), &machine, opening).await;
     let host_metrics =
         HostMetrics { mem_total_bytes: 64 << 30, mem_available_bytes: 64 << 30, ..HostMetrics::default() };
-    host.say(ToServer::Metrics(Box::new(Metrics { host: host_metrics, ..Metrics::default() }))).await;
-    let seen = found("memory that is free", async || {
-        let host = shown(&api).await;
+    host.send(ToServer::Metrics(Box::new(Metrics { host: host_metrics, ..Metrics::default() }))).await;
+    let reported = until_some("memory that is free", async || {
+        let host = get_host(&api).await;
         host["memory_available_bytes"].is_u64().then_some(host)
     })
     .await;
-    assert_eq!(seen["memory_available_bytes"], seen["memory_bytes"]);
-    let system = seen["os"].as_str().unwrap();
-    assert_eq!(system.chars().count(), NAME);
+    assert_eq!(reported["memory_available_bytes"], reported["memory_bytes"]);
+    let system = reported["os"].as_str().unwrap();
+    assert_eq!(system.chars().count(), MAX_NAME_CHARS);
     assert!(!system.chars().any(char::is_control), "{system:?}");
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn req_9_lines_of_a_host_that_come_too_fast_are_left_out_and_that_is_said() {
+async fn req_9_excess_host_log_lines_are_dropped_with_notice() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let mut host = api.sim_host("h1").await;
     let mut number = 0;
     let mut tail = |count: usize| {
@@ -67,77 +68,77 @@ async fn req_9_lines_of_a_host_that_come_too_fast_are_left_out_and_that_is_said(
         ToServer::HostLogsTail(HostLogsTail { seq: 1, lines })
     };
     for _ in 0..5 {
-        host.say(tail(HOST_LOG_LINES)).await;
+        host.send(tail(HOST_LOG_LINES)).await;
     }
-    let lines = found("a line in the place of others", async || {
-        host.say(tail(1)).await;
+    let lines = until_some("a line in the place of others", async || {
+        host.send(tail(1)).await;
         let (_, body) = api.call("GET", "/hosts/h1/log?limit=500", None).await;
         body.to_string().contains("lines dropped").then_some(body)
     })
     .await;
     let lines = lines["items"].as_array().unwrap();
     assert_eq!(lines.len(), HOST_LOG_LINES);
-    let words = lines.iter().filter_map(|it| it["text"].as_str()).find(|it| it.contains("dropped")).unwrap();
-    assert!(words.ends_with(" lines dropped: log rate too high"), "{words}");
+    let notice = lines.iter().filter_map(|it| it["text"].as_str()).find(|it| it.contains("dropped")).unwrap();
+    assert!(notice.ends_with(" lines dropped: log rate too high"), "{notice}");
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_that_talks_without_end_is_read_more_slowly_and_loses_nothing() {
+async fn flooding_host_is_throttled_without_loss() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let machine = Machine::named("h1");
-    let answer = api.join(&machine).await;
+    let joined = api.join(&machine).await;
     let mut host =
-        SimHost::connect(world.console, answer.host_token.expose(), &machine, Opening::default()).await;
-    let begun = Instant::now();
+        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+    let started = Instant::now();
     let surplus = 3 * MESSAGES_PER_SECOND;
-    let last = u64::from(MESSAGES_AT_ONCE + surplus);
+    let last = u64::from(MESSAGE_BURST + surplus);
     for seq in 1..=last {
-        host.say(ToServer::Ping(Ping { seq, t_us: 0 })).await;
+        host.send(ToServer::Ping(Ping { seq, t_us: 0 })).await;
     }
-    let mut answered = 0;
+    let mut pongs = 0;
     let all = async {
-        while answered < last {
+        while pongs < last {
             if let ToAgent::Pong(pong) = host.next().await.unwrap().body {
-                answered += 1;
-                assert_eq!(pong.seq, answered);
+                pongs += 1;
+                assert_eq!(pong.seq, pongs);
             }
         }
     };
     within(Duration::from_secs(60), "every answer", all).await;
-    assert!(begun.elapsed() >= Duration::from_millis(2_900), "{:?}", begun.elapsed());
+    assert!(started.elapsed() >= Duration::from_millis(2_900), "{:?}", started.elapsed());
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_that_is_removed_between_its_upgrade_and_its_hello_hears_that_it_is() {
+async fn host_removed_between_upgrade_and_hello_is_notified() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let machine = Machine::named("h1");
-    let answer = api.join(&machine).await;
-    let connection = SimHost::dial(world.console, answer.host_token.expose()).await.ok().unwrap();
+    let joined = api.join(&machine).await;
+    let connection = SimHost::dial(world.console, joined.host_token.expose()).await.ok().unwrap();
     let (status, body) = api.call("DELETE", "/hosts/h1", None).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
-    let mut host = SimHost::greet(connection, &machine, Opening::default()).await;
-    let word = soon("a word", host.next()).await.unwrap();
-    assert!(matches!(word.body, ToAgent::HostRemoved(_)), "{word:?}");
-    assert_eq!(soon("the end", host.next()).await.unwrap_err(), 4003);
+    let mut host = SimHost::send_hello(connection, &machine, HelloOptions::default()).await;
+    let frame = with_deadline("a word", host.next()).await.unwrap();
+    assert!(matches!(frame.body, ToAgent::HostRemoved(_)), "{frame:?}");
+    assert_eq!(with_deadline("the end", host.next()).await.unwrap_err(), 4003);
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn req_11_a_host_whose_message_is_too_long_hears_that_in_words_and_by_the_close_code() {
+async fn req_11_oversized_message_gets_error_and_close_code() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let machine = Machine::named("h1");
-    let answer = api.join(&machine).await;
+    let joined = api.join(&machine).await;
     let mut host =
-        SimHost::connect(world.console, answer.host_token.expose(), &machine, Opening::default()).await;
-    host.say_text(&" ".repeat(MAX_MESSAGE + 1)).await;
+        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+    host.send_text(&" ".repeat(MAX_MESSAGE + 1)).await;
     let error = within(Duration::from_secs(20), "an error", async {
         loop {
             if let ToAgent::Error(error) = host.next().await.unwrap().body {
@@ -147,14 +148,14 @@ async fn req_11_a_host_whose_message_is_too_long_hears_that_in_words_and_by_the_
     });
     let error = error.await;
     assert_eq!((error.code, error.fatal), (ErrorCode::MessageTooLarge, true));
-    assert_eq!(soon("the end", host.next()).await.unwrap_err(), 1009);
+    assert_eq!(with_deadline("the end", host.next()).await.unwrap_err(), 1009);
 
-    // Of one that says that it is much longer nothing is read, and the close code alone says so.
-    let mut connection = SimHost::dial(world.console, answer.host_token.expose()).await.ok().unwrap();
+    // A frame that declares a much larger size is not read, and gets only the close code.
+    let mut connection = SimHost::dial(world.console, joined.host_token.expose()).await.ok().unwrap();
     let head = [0x81, 0xff, 0, 0, 0, 0, 0x40, 0, 0, 0, 1, 2, 3, 4];
     connection.write(&head).await;
     let close = loop {
-        let frame = soon("a close frame", connection.wait()).await.expect("a frame");
+        let frame = with_deadline("a close frame", connection.wait()).await.expect("a frame");
         if frame.opcode == 8 {
             break frame.close_code();
         }
@@ -164,10 +165,10 @@ async fn req_11_a_host_whose_message_is_too_long_hears_that_in_words_and_by_the_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_credential_for_what_is_no_registry_or_without_a_password_is_refused() {
+async fn rejects_credential_with_invalid_registry_or_empty_password() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let set = async |registry: &str, password: &str| {
         let body = json!({ "registry": registry, "username": "robot", "password": password });
         api.call("PUT", "/registries", Some(body)).await

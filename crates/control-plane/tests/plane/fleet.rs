@@ -1,20 +1,20 @@
-//! Agents that do what they are offered, and the operator, for a server of this process.
+//! Test helpers for an in-process server: operator logins, and agents that apply every offer.
 
-use testkit::{Obedient, Operator};
+use testkit::{Operator, SimAgent};
 
 use crate::world::World;
 
-/// The administrator.
+/// Logs in as the administrator.
 pub(crate) async fn operator(world: &World, password: &str) -> Operator {
     Operator::log_in(world.console, "admin", password).await
 }
 
-/// The administrator of a first start.
-pub(crate) async fn first(world: &World) -> Operator {
+/// Logs in as the administrator with the first-start password.
+pub(crate) async fn first_admin(world: &World) -> Operator {
     operator(world, &world.first.admin_password.clone().unwrap()).await
 }
 
-/// An agent that does what it is offered.
-pub(crate) fn agent(world: &World, token: &str, number: u32) -> Obedient {
-    Obedient::start(world.opamp, token, number, None)
+/// Starts an agent that applies every offer.
+pub(crate) fn agent(world: &World, token: &str, number: u32) -> SimAgent {
+    SimAgent::start(world.opamp, token, number, None)
 }

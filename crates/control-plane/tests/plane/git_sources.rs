@@ -1,4 +1,4 @@
-//! Git sources, against `git http-backend` behind a server that demands a token.
+//! Git sources, against `git http-backend` behind a server that requires a token.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,12 +11,12 @@ use axum::response::Response;
 use host_proto::message::DockerFacts;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use testkit::{Fate, Machine, Opening, look_for, within};
+use testkit::{HelloOptions, ImageBehavior, Machine, poll_until_some, within};
 
-use crate::hosts::{Api, opened};
+use crate::hosts::{Api, start_host_with};
 use crate::world::World;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const TOKEN: &str = "token-of-the-repository";
 
 struct Repository {
@@ -40,9 +40,9 @@ impl Repository {
 
     fn git(&self, arguments: &[&str]) -> String {
         let identity = ["-c", "user.name=Test", "-c", "user.email=test@example.com"];
-        let done = git(self.dir.path()).args(identity).args(arguments).output().unwrap();
-        assert!(done.status.success(), "{done:?}");
-        String::from_utf8(done.stdout).unwrap().trim().to_owned()
+        let output = git(self.dir.path()).args(identity).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -103,12 +103,12 @@ async fn set(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
 
 /// Waits for the outcome of a commit, which must be `state` with a reason that contains `reason`.
 async fn outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
-    let source = look_for(async || {
+    let source = poll_until_some(async || {
         let (_, source) = api.call("GET", "/sources/shop", None).await;
         let is_running = source["state"] == "syncing" || source["state"] == "deploying";
         (source["commit"] == commit && !is_running).then_some(source)
     });
-    let source = within(PATIENCE, "the outcome of a commit", source).await;
+    let source = within(TIMEOUT, "the outcome of a commit", source).await;
     assert!(source["state"] == state && source["reasons"].to_string().contains(reason), "{source}");
     source
 }
@@ -130,14 +130,14 @@ fn compose(image: &str, more: &str) -> String {
 async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_nothing() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, host) = api.live_host("h1").await;
     api.call("PATCH", "/projects/shop/variables", Some(json!({ "variables": { "KEY": "stored" } }))).await;
     let file = compose("web:${TAG}", "environment: {KEY: '${KEY:?}', OWN: '${PATH:-unset}'}");
     let first = repository.commit(&[("app/compose.yaml", &file), ("app/.env", "TAG=0")]);
     let secret = set(&api, &repository, "project").await;
     outcome(&api, &first, "synced", "").await;
-    let env = host.seen.lock().unwrap().last().replicas[0].env.clone();
+    let env = host.observed.lock().unwrap().last().replicas[0].env.clone();
     assert_eq!((env["KEY"].expose(), env["OWN"].expose()), ("stored", "unset"));
 
     let signature = hex::encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), b"{}"));
@@ -166,11 +166,15 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
     std::fs::remove_file(repository.path("app/compose.yaml")).unwrap();
     sync(&api, &repository.commit(&[]), "failed", "no compose.yaml found in /app").await;
     assert_eq!((deployments(&api).await.len(), api.service("web").await.image.as_str()), (4, "web:3"));
-    host.seen.lock().unwrap().fates.insert("docker.io/library/web:4".to_owned(), Fate::NoImage);
+    host.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/web:4".to_owned(), ImageBehavior::NoImage);
     let commit = repository.commit(&[("app/compose.yaml", &file), ("app/.env", "TAG=4")]);
     sync(&api, &commit, "failed", "rolled back").await;
     api.call("PATCH", "/alert-rules/git_sync_failed", Some(json!({ "delay_seconds": 1 }))).await;
-    within(PATIENCE, "an alert", look_for(async || alerts().await.then_some(()))).await;
+    within(TIMEOUT, "an alert", poll_until_some(async || alerts().await.then_some(()))).await;
 
     assert_eq!(api.call("DELETE", "/sources/shop", None).await.0, StatusCode::NO_CONTENT);
     assert_eq!(api.service("web").await.ready, 1);
@@ -183,12 +187,12 @@ async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_n
 async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let machine = Machine::named("h1");
     let mut facts = machine.facts();
     facts.docker = facts.docker.map(|it| DockerFacts { host_access: Some(true), ..it });
-    let opening = Opening { facts: Some(facts), ..Opening::default() };
-    let _host = opened(&world, &api.join(&machine).await, &machine, opening).await;
+    let opening = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+    let _host = start_host_with(&world, &api.join(&machine).await, &machine, opening).await;
     let approve = async |commit: &str| {
         api.call("POST", "/sources/shop/approve", Some(json!({ "commit": commit }))).await.0
     };
@@ -225,7 +229,7 @@ async fn configurations_are_validated_together_and_outlive_their_files() {
     };
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let first = repository.commit(&[
         ("app/muster.yaml", &manifest("[]")),
         ("app/edge.yaml", PIPELINE),
@@ -265,7 +269,7 @@ async fn configurations_are_validated_together_and_outlive_their_files() {
 async fn unsafe_settings_are_refused_and_a_token_stays_with_its_url() {
     let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let local = repository.dir.path().display().to_string();
     let file = format!("file://{local}");
     let urls = [local.as_str(), &file, "ext::true", "--version", "-x@localhost:a", "ssh://git@-x/a"];

@@ -1,16 +1,16 @@
-//! A guard holds on every route: host access, task logs, removed users, the registry, registry credentials, and
+//! Access checks hold on every route: host access, task logs, removed users, the registry, registry credentials, and
 //! guesses of masked values.
 
-use host_proto::join::JoinAnswer;
+use host_proto::join::JoinResponse;
 use host_proto::task::{Build, Outcome, TaskLog, TaskResult};
 use host_proto::{ToAgent, ToServer};
 use reqwest::{Client, StatusCode};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use testkit::{Machine, Opening, SimHost, found, until};
+use testkit::{HelloOptions, Machine, SimHost, until, until_some};
 
-use crate::hosts::{Api, Living, deployed, living};
-use crate::world::{World, agent_when, attribute, config, full, uid};
+use crate::hosts::{Api, RunningHost, deploy_ok, start_host};
+use crate::world::{World, agent_when, attribute, config, full_report, uid};
 
 /// The API, called with a session or an API token.
 struct User<'a> {
@@ -27,8 +27,8 @@ impl<'a> User<'a> {
     async fn call(&self, method: &str, path: &str, body: Value) -> (StatusCode, Value) {
         let url = format!("{}/api/v1{path}", self.world.url());
         let request = Client::new().request(method.parse().unwrap(), url).bearer_auth(&self.token);
-        let answer = if body.is_null() { request } else { request.json(&body) }.send().await.unwrap();
-        (answer.status(), answer.json().await.unwrap_or(Value::Null))
+        let response = if body.is_null() { request } else { request.json(&body) }.send().await.unwrap();
+        (response.status(), response.json().await.unwrap_or(Value::Null))
     }
 
     async fn ok(&self, method: &str, path: &str, body: Value) -> Value {
@@ -45,9 +45,9 @@ impl<'a> User<'a> {
         self.ok("POST", "/join-tokens", body).await["token"].as_str().unwrap().to_owned()
     }
 
-    async fn add_host(&self, machine: &Machine, body: Value) -> Living {
+    async fn add_host(&self, machine: &Machine, body: Value) -> RunningHost {
         let joined = machine.join(self.world.console, &self.join_token(body).await).await;
-        living(self.world, &joined.unwrap_or_else(|it| panic!("{}", it.text())), machine).await
+        start_host(self.world, &joined.unwrap_or_else(|it| panic!("{}", it.text())), machine).await
     }
 }
 
@@ -55,18 +55,19 @@ fn compose(text: &str) -> Value {
     json!({ "files": [{ "name": "compose.yaml", "text": text }] })
 }
 
-async fn task_host(world: &World, name: &str, joined: &JoinAnswer) -> SimHost {
-    let opening = Opening { features: ["builds", "jobs"].map(str::to_owned).to_vec(), ..Opening::default() };
+async fn task_host(world: &World, name: &str, joined: &JoinResponse) -> SimHost {
+    let opening =
+        HelloOptions { features: ["builds", "jobs"].map(str::to_owned).to_vec(), ..HelloOptions::default() };
     SimHost::connect(world.console, joined.host_token.expose(), &Machine::named(name), opening).await
 }
 
-/// Obeys everything up to the next request for a build or a job.
+/// Applies all messages up to the next build or job request, and returns that.
 async fn next_task(host: &mut SimHost) -> ToAgent {
     loop {
         let frame = host.next().await.unwrap();
         match frame.body {
             ToAgent::Build(_) | ToAgent::Job(_) => return frame.body,
-            _ => host.obey(frame).await,
+            _ => host.handle(frame).await,
         }
     }
 }
@@ -79,7 +80,7 @@ async fn start_build(api: &Api<'_>, host: &mut SimHost, options: &str) -> Build 
     let start = async || {
         api.call("POST", "/projects/shop/builds", Some(body.clone())).await.0.is_success().then_some(())
     };
-    found("a builder", start).await;
+    until_some("a builder", start).await;
     let ToAgent::Build(build) = next_task(host).await else { panic!("expected a build") };
     *build
 }
@@ -88,7 +89,7 @@ async fn start_build(api: &Api<'_>, host: &mut SimHost, options: &str) -> Build 
 async fn capabilities_that_reach_the_host_need_host_access() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _host = api.live_host("h1").await;
     let file = |name: &str| format!("services: {{web: {{image: a, cap_add: [{name}]}}}}");
     for name in ["ALL", "SYS_MODULE", "cap_sys_admin", "SYS_RAWIO", "SYS_TIME", "DAC_READ_SEARCH", "BPF"] {
@@ -99,7 +100,7 @@ async fn capabilities_that_reach_the_host_need_host_access() {
         let (_, body) = api.call("POST", "/projects/shop/deployments", Some(allowed)).await;
         assert!(body.to_string().contains("does not permit host access"), "{name}: {body}");
     }
-    deployed(&api, &file("NET_ADMIN")).await;
+    deploy_ok(&api, &file("NET_ADMIN")).await;
 
     let mut shared = compose(
         "services: {a: {image: a, network_mode: host}, b: {image: a, network_mode: 'service:a'}, \
@@ -114,14 +115,14 @@ async fn capabilities_that_reach_the_host_need_host_access() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_viewer_reads_the_output_of_jobs_and_builds_on_no_route() {
+async fn viewer_cannot_read_job_or_build_output() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, viewer) = (Api::of(&world).await, User::new(&world, "viewer").await);
+    let (api, viewer) = (Api::admin(&world).await, User::new(&world, "viewer").await);
     let mut host = task_host(&world, "h1", &api.join(&Machine::named("h1")).await).await;
     let build = start_build(&api, &mut host, "").await.id;
     let outcome = Outcome::failed("docker build failed: hunter2");
-    host.say(ToServer::BuildResult(TaskResult { id: build.clone(), log_size: 0, outcome })).await;
+    host.send(ToServer::BuildResult(TaskResult { id: build.clone(), log_size: 0, outcome })).await;
     let file = "services: {web: {image: a, x-muster: {jobs: {migrate: {command: m, pre_deploy: true}}}}}";
     let (status, started) = api.deploy(file).await;
     assert_eq!(status, StatusCode::CREATED, "{started}");
@@ -130,19 +131,19 @@ async fn a_viewer_reads_the_output_of_jobs_and_builds_on_no_route() {
             break job.id;
         }
     };
-    host.say(ToServer::JobLog(TaskLog { id: id.clone(), offset: 0, text: "hunter2\n".to_owned() })).await;
+    host.send(ToServer::JobLog(TaskLog { id: id.clone(), offset: 0, text: "hunter2\n".to_owned() })).await;
     let outcome = Outcome::failed("it exited with code 1");
-    host.say(ToServer::JobResult(TaskResult { id: id.clone(), log_size: 8, outcome })).await;
-    let _host = tokio::spawn(host.live());
+    host.send(ToServer::JobResult(TaskResult { id: id.clone(), log_size: 8, outcome })).await;
+    let _host = tokio::spawn(host.run());
     api.outcome(&started["id"]).await;
 
     let deployment = format!("/deployments/{}", started["id"].as_str().unwrap());
     for path in ["/deployments", &deployment, "/tasks", &format!("/tasks/{build}")] {
-        let (all, seen) =
+        let (all, visible) =
             (api.call("GET", path, None).await.1.to_string(), viewer.get(path).await.to_string());
         assert!(
-            all.contains("hunter2") && !seen.contains("hunter2") && seen.contains("failed"),
-            "{all}\n{seen}"
+            all.contains("hunter2") && !visible.contains("hunter2") && visible.contains("failed"),
+            "{all}\n{visible}"
         );
     }
     for path in ["/projects", "/services", "/jobs", "/audit", "/hosts/h1"] {
@@ -153,12 +154,12 @@ async fn a_viewer_reads_the_output_of_jobs_and_builds_on_no_route() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_users_join_tokens_end_and_other_access_is_listed() {
+async fn removing_user_revokes_join_tokens_and_lists_other_access() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, user) = (Api::of(&world).await, User::new(&world, "admin").await);
-    let made = user.ok("POST", "/api-tokens", json!({ "label": "ci", "role": "operator" })).await;
-    let script = User { world: &world, token: made["token"].as_str().unwrap().to_owned() };
+    let (api, user) = (Api::admin(&world).await, User::new(&world, "admin").await);
+    let created = user.ok("POST", "/api-tokens", json!({ "label": "ci", "role": "operator" })).await;
+    let script = User { world: &world, token: created["token"].as_str().unwrap().to_owned() };
     let unused = [user.join_token(json!({})).await, script.join_token(json!({})).await];
     let others = api.join_token().await.token;
     let _host = script.add_host(&Machine::named("theirs"), json!({})).await;
@@ -175,13 +176,13 @@ async fn a_removed_users_join_tokens_end_and_other_access_is_listed() {
     }
     assert!(Machine::named("ours").join(world.console, &others).await.is_ok());
     let item = |kind: &str, name: &str, label: &str| json!({ "kind": kind, "name": name, "label": label });
-    let left = json!([
+    let expected = json!([
         item("token", enrolment["id"].as_str().unwrap(), "rack"),
         item("host", "theirs", ""),
         item("user", "friend", "admin"),
         item("approval-rule", "kept", ""),
     ]);
-    assert_eq!(api.call("GET", "/users/an-admin/access", None).await.1["items"], left);
+    assert_eq!(api.call("GET", "/users/an-admin/access", None).await.1["items"], expected);
 
     let user = User::new(&world, "operator").await;
     for change in [json!({ "role": "viewer" }), json!({ "disabled": true })] {
@@ -220,7 +221,7 @@ async fn pull(world: &World, (user, password): (&str, &str), path: &str) -> u16 
 async fn a_host_pulls_only_what_it_runs_or_builds_with_and_a_viewer_pulls_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (operator, viewer) = (User::new(&world, "operator").await, User::new(&world, "viewer").await);
     let (manifest, blob) = push(&operator, "shop/app", "1").await;
     let (newer, _) = push(&operator, "shop/app", "2").await;
@@ -235,7 +236,7 @@ async fn a_host_pulls_only_what_it_runs_or_builds_with_and_a_viewer_pulls_nothin
         assert_eq!(pull(&world, ("a", &viewer.token), path).await, 403, "a viewer: {path}");
         assert_eq!(pull(&world, ("a", &operator.token), path).await, 200, "an operator: {path}");
     }
-    deployed(
+    deploy_ok(
         &api,
         "services: {a: {image: 'muster.internal/shop/app:1'}, b: {image: 'r.example/billing/app:1'}}",
     )
@@ -257,7 +258,7 @@ async fn a_host_pulls_only_what_it_runs_or_builds_with_and_a_viewer_pulls_nothin
     assert_eq!(pull(&world, host, &format!("base/go/blobs/{base}")).await, 200);
     assert_eq!(pull(&world, host, &format!("base/go/blobs/{foreign}")).await, 403);
     assert_eq!(pull(&world, host, "billing/app/manifests/1").await, 403);
-    builder.say(ToServer::BuildResult(TaskResult { id, log_size: 0, outcome: Outcome::failed("no") })).await;
+    builder.send(ToServer::BuildResult(TaskResult { id, log_size: 0, outcome: Outcome::failed("no") })).await;
     testkit::until_async("the end of the build", async || {
         pull(&world, host, "base/go/manifests/1").await == 403
     })
@@ -265,11 +266,11 @@ async fn a_host_pulls_only_what_it_runs_or_builds_with_and_a_viewer_pulls_nothin
     world.stop().await;
 }
 
-/// Waits until a host is told to run a replica, with or without a registry credential.
-async fn until_credential(host: &Living, expected: bool) {
+/// Waits until a host's desired state has a replica, with or without a registry credential.
+async fn until_credential(host: &RunningHost, expected: bool) {
     until("a state with the expected credentials", || {
-        let seen = host.seen.lock().unwrap();
-        !seen.last().replicas.is_empty() && seen.last().registry.auth.is_empty() != expected
+        let observed = host.observed.lock().unwrap();
+        !observed.last().replicas.is_empty() && observed.last().registry.auth.is_empty() != expected
     })
     .await;
 }
@@ -278,7 +279,7 @@ async fn until_credential(host: &Living, expected: bool) {
 async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (admin, operator) = (User::new(&world, "admin").await, User::new(&world, "operator").await);
     let ours = admin.add_host(&Machine::named("ours"), json!({})).await;
     let theirs = operator.add_host(&Machine::named("theirs"), json!({})).await;
@@ -290,9 +291,9 @@ async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
         warnings.contains("not granted to shop on theirs") && !warnings.contains("shop on ours"),
         "{warnings}"
     );
-    deployed(&api, file).await;
+    deploy_ok(&api, file).await;
     until_credential(&ours, true).await;
-    assert!(theirs.seen.lock().unwrap().states.iter().all(|it| it.registry.auth.is_empty()));
+    assert!(theirs.observed.lock().unwrap().states.iter().all(|it| it.registry.auth.is_empty()));
 
     let grant = async |body| admin.ok("PATCH", "/registry-grants/r.example", body).await;
     grant(json!({ "hosts": ["theirs"] })).await;
@@ -312,11 +313,11 @@ async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
 
     for (name, host) in [("ours", ours), ("theirs", theirs)] {
         until_credential(&host, true).await;
-        api.gone(name, host).await;
-        let usurper =
+        api.disconnect(name, host).await;
+        let replacement =
             operator.add_host(&Machine::named(&format!("not-{name}")), json!({ "for_host": name })).await;
-        until_credential(&usurper, false).await;
-        assert!(usurper.seen.lock().unwrap().states.iter().all(|it| it.registry.auth.is_empty()));
+        until_credential(&replacement, false).await;
+        assert!(replacement.observed.lock().unwrap().states.iter().all(|it| it.registry.auth.is_empty()));
     }
     world.stop().await;
 }
@@ -325,7 +326,7 @@ async fn an_admin_decides_which_hosts_and_projects_get_a_registry_credential() {
 async fn a_builder_gets_only_the_registry_credentials_that_it_is_granted() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let mut host = task_host(&world, "h1", &api.join(&Machine::named("h1")).await).await;
     for (registry, grant) in [
         ("a.example", json!({})),
@@ -354,7 +355,7 @@ async fn a_viewer_cannot_confirm_a_guess_of_a_masked_value() {
     let files = |secret: &str| json!([{ "name": "a.yaml", "body": body(secret) }]);
     let new = json!({ "name": "edge", "message": "password=hunter2", "files": files("hunter2") });
     let hash = operator.ok("POST", "/configs", new).await["hash"].as_str().unwrap().to_owned();
-    let answers = async |user: &User<'_>, guess: &str| {
+    let responses = async |user: &User<'_>, guess: &str| {
         let check =
             user.ok("POST", "/configs/check", json!({ "config": "edge", "files": files(guess) })).await;
         (
@@ -363,18 +364,21 @@ async fn a_viewer_cannot_confirm_a_guess_of_a_masked_value() {
                 .await,
         )
     };
-    assert_eq!(answers(&viewer, "hunter2").await, answers(&viewer, "wrong").await);
-    let (right, wrong) = (answers(&operator, "hunter2").await, answers(&operator, "wrong").await);
+    assert_eq!(responses(&viewer, "hunter2").await, responses(&viewer, "wrong").await);
+    let (right, wrong) = (responses(&operator, "hunter2").await, responses(&operator, "wrong").await);
     assert!(right.0 != wrong.0 && right.1 != wrong.1, "{right:?}");
     let plan = viewer.call("POST", "/projects/shop/plan", compose("services: {web: {image: a}}")).await;
     assert_eq!(plan.0, StatusCode::FORBIDDEN);
 
-    // A plain hash would answer guesses offline.
+    // An unkeyed hash would allow offline guessing.
     for path in ["/configs/edge", "/configs/edge/revisions", "/configs/edge/revisions/1", "/audit"] {
-        let (all, seen) = (operator.get(path).await.to_string(), viewer.get(path).await.to_string());
-        assert!(all.contains(&hash) && !seen.contains(&hash) && !seen.contains("hunter2"), "{path}: {seen}");
+        let (all, visible) = (operator.get(path).await.to_string(), viewer.get(path).await.to_string());
+        assert!(
+            all.contains(&hash) && !visible.contains(&hash) && !visible.contains("hunter2"),
+            "{path}: {visible}"
+        );
     }
-    let mut report = full(1);
+    let mut report = full_report(1);
     report.effective_config = Some(config("", &body("hunter2")));
     report
         .agent_description
@@ -383,10 +387,13 @@ async fn a_viewer_cannot_confirm_a_guess_of_a_masked_value() {
         .non_identifying_attributes
         .push(attribute("api.token", "hunter2"));
     let mut agent = world.websocket().await;
-    agent.ask(&report).await;
-    let known = agent_when(&world.admin().await, 1, "its report", |it| it.effective_config.is_some()).await;
-    let seen = viewer.get(&format!("/agents/{}", uid(1))).await.to_string();
-    assert!(!seen.contains(&known.effective_config.unwrap().hash) && !seen.contains("hunter2"), "{seen}");
+    agent.round_trip(&report).await;
+    let stored = agent_when(&world.admin().await, 1, "its report", |it| it.effective_config.is_some()).await;
+    let visible = viewer.get(&format!("/agents/{}", uid(1))).await.to_string();
+    assert!(
+        !visible.contains(&stored.effective_config.unwrap().hash) && !visible.contains("hunter2"),
+        "{visible}"
+    );
     for selector in ["api.token=hunter2", "api.token!=wrong", "url=\"pg://me:hunter2@db\""] {
         let query = format!("/agents?selector={selector}");
         assert_eq!(viewer.call("GET", &query, Value::Null).await.0, StatusCode::FORBIDDEN, "{selector}");
@@ -404,14 +411,14 @@ async fn a_viewer_cannot_confirm_a_guess_of_a_masked_value() {
 async fn a_reported_file_in_utf_16_is_masked() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let mut report = full(1);
+    let mut report = full_report(1);
     let files = &mut report.effective_config.as_mut().unwrap().config_map.as_mut().unwrap().config_map;
     let text = "\u{feff}a:\r\n  password: hunter2\r\n".encode_utf16().flat_map(u16::to_le_bytes);
     files.get_mut("").unwrap().body = text.collect();
     let mut agent = world.websocket().await;
-    agent.ask(&report).await;
-    let known = agent_when(&world.admin().await, 1, "its report", |it| it.effective_config.is_some()).await;
-    let shown = &known.effective_config.unwrap().files[0].body;
-    assert!(shown.contains("password: <redacted>"), "{shown}");
+    agent.round_trip(&report).await;
+    let stored = agent_when(&world.admin().await, 1, "its report", |it| it.effective_config.is_some()).await;
+    let masked = &stored.effective_config.unwrap().files[0].body;
+    assert!(masked.contains("password: <redacted>"), "{masked}");
     world.stop().await;
 }

@@ -1,11 +1,11 @@
-//! What happened to an agent, and what it says right now, through the API.
+//! An agent's timeline and its recent messages, through the API.
 
 use opamp_proto::wire::EffectiveConfig;
 use serde_json::{Value, json};
 use testkit::Operator;
 
-use crate::fleet::{agent, first};
-use crate::world::{World, agent_when, config, full, heartbeat, uid};
+use crate::fleet::{agent, first_admin};
+use crate::world::{World, agent_when, config, full_report, heartbeat, uid};
 
 const FILES: &str = "receivers: {otlp: {}}\n";
 
@@ -13,31 +13,31 @@ fn actions(timeline: &Value) -> Vec<&str> {
     timeline["items"].as_array().unwrap().iter().map(|item| item["action"].as_str().unwrap()).collect()
 }
 
-async fn assigned(operator: &Operator) -> String {
+async fn create_assignment(operator: &Operator) -> String {
     let files = json!([{ "name": "a.yaml", "body": FILES }]);
-    operator.done("POST", "/configs", json!({ "name": "web", "files": files })).await;
+    operator.call_ok("POST", "/configs", json!({ "name": "web", "files": files })).await;
     let body = json!({ "config": "web", "selector": "", "batch_percent": 100 });
-    operator.done("POST", "/assignments", body).await["id"].as_str().unwrap().to_owned()
+    operator.call_ok("POST", "/assignments", body).await["id"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_timeline_of_an_agent_names_who_caused_what() {
+async fn timeline_names_actor_of_each_change() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let _agent = agent(&world, &world.token(), 1);
-    let one = testkit::obedient::uid(1).to_string();
-    let path = format!("/agents/{one}");
-    operator.when("the agent", &path, |seen| seen["state"] == "connected").await;
-    let id = assigned(&operator).await;
-    operator.when("in sync", &path, |seen| seen["config"]["state"] == "in sync").await;
-    let label = json!({ "agents": [one], "set": { "ring": "0" } });
-    operator.done("POST", "/labels", label).await;
-    operator.done("PUT", &format!("{path}/labels"), json!({ "labels": { "ring": "1" } })).await;
+    let agent_uid = testkit::obedient::uid(1).to_string();
+    let path = format!("/agents/{agent_uid}");
+    operator.poll_until("the agent", &path, |response| response["state"] == "connected").await;
+    let id = create_assignment(&operator).await;
+    operator.poll_until("in sync", &path, |response| response["config"]["state"] == "in sync").await;
+    let label = json!({ "agents": [agent_uid], "set": { "ring": "0" } });
+    operator.call_ok("POST", "/labels", label).await;
+    operator.call_ok("PUT", &format!("{path}/labels"), json!({ "labels": { "ring": "1" } })).await;
     let other = json!({ "agents": [uid(200).to_string()], "set": { "ring": "9" } });
-    operator.done("POST", "/labels", other).await;
+    operator.call_ok("POST", "/labels", other).await;
 
-    let timeline = operator.when("a timeline", &format!("{path}/timeline"), |_| true).await;
+    let timeline = operator.poll_until("a timeline", &format!("{path}/timeline"), |_| true).await;
     let found = actions(&timeline);
     assert_eq!(found.iter().filter(|action| **action == "label.change").count(), 2, "{timeline:#}");
     for action in ["agent.first-seen", "agent.enrolled", "agent.connected", "assignment.create"] {
@@ -48,46 +48,46 @@ async fn the_timeline_of_an_agent_names_who_caused_what() {
     assert_eq!(create["object"], format!("assignment/{id}"));
     assert_eq!(create["actor"], json!({ "kind": "user", "name": "admin" }));
     let times: Vec<_> = items.iter().map(|item| item["at"].as_str().unwrap()).collect();
-    assert!(times.is_sorted_by(|one, other| one >= other), "the newest first: {times:?}");
+    assert!(times.is_sorted_by(|agent_uid, other| agent_uid >= other), "the newest first: {times:?}");
     world.stop().await;
 }
 
-/// A heartbeat with another configuration.
+/// A heartbeat with a changed effective configuration.
 fn changed(number: u8, sequence_num: u64, config: EffectiveConfig) -> opamp_proto::wire::AgentToServer {
     opamp_proto::wire::AgentToServer { effective_config: Some(config), ..heartbeat(number, sequence_num) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_are_kept_while_somebody_looks_and_secrets_in_them_are_masked() {
+async fn messages_are_captured_while_watched_and_secrets_are_masked() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
     let mut websocket = world.websocket().await;
-    websocket.ask(&full(1)).await;
+    websocket.round_trip(&full_report(1)).await;
     agent_when(&admin, 1, "the agent", |_| true).await;
-    let one = uid(1).to_string();
-    assert_eq!(admin.messages(&one).await.unwrap().items, vec![], "nobody looked before");
+    let agent_uid = uid(1).to_string();
+    assert_eq!(admin.messages(&agent_uid).await.unwrap().items, vec![], "nobody looked before");
 
     let secret = config("", "exporters:\n  a:\n    password: open-sesame\n");
-    websocket.ask(&changed(1, 1, secret)).await;
-    let seen = admin.messages(&one).await.unwrap().items;
-    let told: Vec<_> = seen.iter().map(|message| message.direction.as_str()).collect();
-    assert_eq!(told, ["to agent", "from agent"], "the newest first");
-    let said = seen[1].body.clone().unwrap();
-    assert_eq!((&said["instance_uid"], &said["sequence_num"]), (&json!(one), &json!("1")));
-    let file = said["effective_config"][""].as_str().unwrap();
+    websocket.round_trip(&changed(1, 1, secret)).await;
+    let response = admin.messages(&agent_uid).await.unwrap().items;
+    let directions: Vec<_> = response.iter().map(|message| message.direction.as_str()).collect();
+    assert_eq!(directions, ["to agent", "from agent"], "the newest first");
+    let body = response[1].body.clone().unwrap();
+    assert_eq!((&body["instance_uid"], &body["sequence_num"]), (&json!(agent_uid), &json!("1")));
+    let file = body["effective_config"][""].as_str().unwrap();
     assert!(file.contains("password") && !file.contains("open-sesame"), "{file}");
-    assert_eq!(seen[0].body.as_ref().unwrap()["instance_uid"], json!(one));
+    assert_eq!(response[0].body.as_ref().unwrap()["instance_uid"], json!(agent_uid));
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_timeline_says_when_an_agent_failed_and_recovered() {
+async fn timeline_records_failure_and_recovery() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let mut websocket = world.websocket().await;
-    websocket.ask(&full(1)).await;
+    websocket.round_trip(&full_report(1)).await;
     let path = format!("/agents/{}/timeline", uid(1));
     let changes = |timeline: &Value| -> Vec<Value> {
         let is_change =
@@ -105,18 +105,18 @@ async fn the_timeline_says_when_an_agent_failed_and_recovered() {
             };
         }
         let report = opamp_proto::wire::AgentToServer { health: Some(health), ..heartbeat(1, count) };
-        websocket.ask(&report).await;
-        operator.when("the change", &path, |seen| changes(seen).len() as u64 == count).await;
+        websocket.round_trip(&report).await;
+        operator.poll_until("the change", &path, |response| changes(response).len() as u64 == count).await;
     }
-    let seen = changes(&operator.done("GET", &path, Value::Null).await);
-    assert_eq!(seen[..2], [json!("queue is full"), Value::Null]);
-    assert!(seen[2].as_str().is_some_and(|it| it.starts_with("cannot reach") && !it.contains("hunter2")));
+    let response = changes(&operator.call_ok("GET", &path, Value::Null).await);
+    assert_eq!(response[..2], [json!("queue is full"), Value::Null]);
+    assert!(response[2].as_str().is_some_and(|it| it.starts_with("cannot reach") && !it.contains("hunter2")));
     let output = operator.call("GET", &format!("/agents/{}/output", uid(1)), Value::Null).await;
     assert_eq!(output.0, 409, "an agent without our supervisor: {}", output.1);
     drop(websocket);
-    let gone = operator
-        .when("the end", &format!("/agents/{}", uid(1)), |seen| seen["state"] == "disconnected")
+    let disconnected = operator
+        .poll_until("the end", &format!("/agents/{}", uid(1)), |response| response["state"] == "disconnected")
         .await;
-    assert_eq!(gone["sequence_num"], 3, "a disconnect keeps the last sequence number");
+    assert_eq!(disconnected["sequence_num"], 3, "a disconnect keeps the last sequence number");
     world.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Hosts at the server's door: joins, connections, states, deployments from the API to the host and back.
+//! The host endpoint: joins, connections, desired states, and deployments from the API to the host and back.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -6,16 +6,16 @@ use std::time::Duration;
 use api::hosts::{CreatedJoinToken, Host, HostList};
 use api::services::{Deployment, Plan, Service};
 use host_proto::ToAgent;
-use host_proto::join::JoinAnswer;
+use host_proto::join::JoinResponse;
 use reqwest::{Client, StatusCode};
 use serde_json::{Value, json};
-use testkit::sim_host::Seen;
-use testkit::{Fate, Machine, Opening, SimHost, look_for, soon, within};
+use testkit::sim_host::SimHostState;
+use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, poll_until_some, with_deadline, within};
 use tokio::task::JoinHandle;
 
 use crate::world::World;
 
-/// The API, as an administrator calls it.
+/// An API client logged in as the administrator.
 pub(crate) struct Api<'a> {
     world: &'a World,
     client: Client,
@@ -23,7 +23,7 @@ pub(crate) struct Api<'a> {
 }
 
 impl<'a> Api<'a> {
-    pub(crate) async fn of(world: &'a World) -> Self {
+    pub(crate) async fn admin(world: &'a World) -> Self {
         let token = world.session("admin", world.first.admin_password.as_ref().unwrap()).await;
         Self { world, client: Client::new(), token }
     }
@@ -35,9 +35,9 @@ impl<'a> Api<'a> {
             Some(body) => request.json(&body),
             None => request,
         };
-        let answer = request.send().await.unwrap();
-        let status = answer.status();
-        (status, answer.json().await.unwrap_or(Value::Null))
+        let response = request.send().await.unwrap();
+        let status = response.status();
+        (status, response.json().await.unwrap_or(Value::Null))
     }
 
     pub(crate) async fn join_token(&self) -> CreatedJoinToken {
@@ -46,29 +46,32 @@ impl<'a> Api<'a> {
         serde_json::from_value(body).unwrap()
     }
 
-    pub(crate) async fn join(&self, machine: &Machine) -> JoinAnswer {
+    pub(crate) async fn join(&self, machine: &Machine) -> JoinResponse {
         let token = self.join_token().await.token;
-        machine.join(self.world.console, &token).await.unwrap_or_else(|answer| panic!("{}", answer.text()))
+        machine
+            .join(self.world.console, &token)
+            .await
+            .unwrap_or_else(|response| panic!("{}", response.text()))
     }
 
-    /// A machine that has joined and said hello; what it does then is the test's.
+    /// Joins a machine and sends its hello. The test drives it from there.
     pub(crate) async fn sim_host(&self, name: &str) -> SimHost {
         let machine = Machine::named(name);
-        let answer = self.join(&machine).await;
-        let token = answer.host_token.expose();
-        SimHost::connect(self.world.console, token, &machine, Opening::default()).await
+        let joined = self.join(&machine).await;
+        let token = joined.host_token.expose();
+        SimHost::connect(self.world.console, token, &machine, HelloOptions::default()).await
     }
 
-    /// A machine that has joined, and lives as the host of that name.
-    pub(crate) async fn live_host(&self, name: &str) -> (Machine, JoinAnswer, Living) {
+    /// Joins a machine and runs it in the background as the host of that name.
+    pub(crate) async fn live_host(&self, name: &str) -> (Machine, JoinResponse, RunningHost) {
         let machine = Machine::named(name);
-        let answer = self.join(&machine).await;
-        let host = living(self.world, &answer, &machine).await;
-        (machine, answer, host)
+        let joined = self.join(&machine).await;
+        let host = start_host(self.world, &joined, &machine).await;
+        (machine, joined, host)
     }
 
-    /// Ends a host's connection, until the server has noticed.
-    pub(crate) async fn gone(&self, name: &str, host: Living) {
+    /// Closes a host's connection and waits until the server notices.
+    pub(crate) async fn disconnect(&self, name: &str, host: RunningHost) {
         host.task.abort();
         testkit::until_async("the end", async || self.host(name).await.address.is_none()).await;
     }
@@ -90,71 +93,73 @@ impl<'a> Api<'a> {
         serde_json::from_value(body).unwrap()
     }
 
-    /// Waits until a deployment is over.
+    /// Waits for a deployment to finish.
     pub(crate) async fn outcome(&self, id: &Value) -> Deployment {
         let path = format!("/deployments/{}", id.as_str().unwrap());
-        let over = look_for(async || {
+        let finished = poll_until_some(async || {
             let (_, body) = self.call("GET", &path, None).await;
             let deployment: Deployment = serde_json::from_value(body).unwrap();
             Some(deployment).filter(|it| !matches!(it.state.as_str(), "running" | "rolling back"))
         });
-        within(Duration::from_secs(90), "the end of the deployment", over).await
+        within(Duration::from_secs(90), "the end of the deployment", finished).await
     }
 }
 
-/// Deploys what works.
-pub(crate) async fn deployed(api: &Api<'_>, compose: &str) {
+/// Deploys a Compose file and asserts that it succeeds.
+pub(crate) async fn deploy_ok(api: &Api<'_>, compose: &str) {
     let (status, body) = api.deploy(compose).await;
     assert_eq!(status, StatusCode::CREATED, "{body}");
     let done = api.outcome(&body["id"]).await;
     assert_eq!(done.state, "done", "{done:?}");
 }
 
-/// A host that does as it is told, in the background.
-pub(crate) struct Living {
-    pub(crate) seen: Arc<Mutex<Seen>>,
+/// A simulated host that applies its desired state in the background.
+pub(crate) struct RunningHost {
+    pub(crate) observed: Arc<Mutex<SimHostState>>,
     pub(crate) task: JoinHandle<u16>,
 }
 
-/// Connects, and waits for the first state.
-pub(crate) async fn living(world: &World, answer: &JoinAnswer, machine: &Machine) -> Living {
-    opened(world, answer, machine, Opening::default()).await
+/// Connects a host and waits for its first desired state.
+pub(crate) async fn start_host(world: &World, joined: &JoinResponse, machine: &Machine) -> RunningHost {
+    start_host_with(world, joined, machine, HelloOptions::default()).await
 }
 
-/// The same, with a connection that begins like this.
-pub(crate) async fn opened(
+/// Like `start_host`, with custom hello options.
+pub(crate) async fn start_host_with(
     world: &World,
-    answer: &JoinAnswer,
+    joined: &JoinResponse,
     machine: &Machine,
-    opening: Opening,
-) -> Living {
-    let host = SimHost::connect(world.console, answer.host_token.expose(), machine, opening).await;
-    let seen = host.seen.clone();
-    let host = Living { seen, task: tokio::spawn(host.live()) };
-    testkit::until("a state", || !host.seen.lock().unwrap().states.is_empty()).await;
+    opening: HelloOptions,
+) -> RunningHost {
+    let host = SimHost::connect(world.console, joined.host_token.expose(), machine, opening).await;
+    let observed = host.state.clone();
+    let host = RunningHost { observed, task: tokio::spawn(host.run()) };
+    testkit::until("a state", || !host.observed.lock().unwrap().states.is_empty()).await;
     host
 }
 
 const WEB: &str = "services:\n  web:\n    image: web:1\n    ports: ['8080:80']\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn join_3_connect_4_a_machine_joins_once_says_hello_and_is_told_what_to_run() {
+async fn join_3_connect_4_machine_joins_once_sends_hello_and_gets_desired_state() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let made = api.join_token().await;
-    assert!(made.command.contains("/api/agent/v1/install.sh") && made.command.contains(&made.token));
+    let api = Api::admin(&world).await;
+    let created = api.join_token().await;
+    assert!(created.command.contains("/api/agent/v1/install.sh") && created.command.contains(&created.token));
     let machine = Machine::named("h1");
-    let answer =
-        machine.join(world.console, &made.token).await.unwrap_or_else(|answer| panic!("{}", answer.text()));
-    let second = Machine::named("h2").join(world.console, &made.token).await.unwrap_err();
+    let joined = machine
+        .join(world.console, &created.token)
+        .await
+        .unwrap_or_else(|response| panic!("{}", response.text()));
+    let second = Machine::named("h2").join(world.console, &created.token).await.unwrap_err();
     assert_eq!(second.status, 409, "{}", second.text());
     assert!(second.text().contains("duplicate_host"));
     let mut host =
-        SimHost::connect(world.console, answer.host_token.expose(), &machine, Opening::default()).await;
-    let ack = soon("hello_ack", host.next()).await.unwrap();
+        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+    let ack = with_deadline("hello_ack", host.next()).await.unwrap();
     assert!(matches!(ack.body, ToAgent::HelloAck(_)), "{ack:?}");
-    let state = soon("desired_state", host.next()).await.unwrap();
+    let state = with_deadline("desired_state", host.next()).await.unwrap();
     let ToAgent::DesiredState(state) = state.body else { panic!("{state:?}") };
     assert!(state.generation >= 1 && state.replicas.is_empty());
     assert_eq!(api.host("h1").await.state, "online");
@@ -162,17 +167,17 @@ async fn join_3_connect_4_a_machine_joins_once_says_hello_and_is_told_what_to_ru
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connect_8_a_token_that_is_unknown_or_of_a_removed_host_opens_nothing() {
+async fn connect_8_rejects_unknown_token_and_token_of_removed_host() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let refused = SimHost::dial(world.console, "mst_host_nonsense").await.err().unwrap();
     assert_eq!(refused.status, 401);
-    let (_, answer, host) = api.live_host("h1").await;
+    let (_, joined, host) = api.live_host("h1").await;
     let (status, body) = api.call("DELETE", "/hosts/h1", None).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
-    assert_eq!(soon("the end of the connection", host.task).await.unwrap(), 4003);
-    let refused = SimHost::dial(world.console, answer.host_token.expose()).await.err().unwrap();
+    assert_eq!(with_deadline("the end of the connection", host.task).await.unwrap(), 4003);
+    let refused = SimHost::dial(world.console, joined.host_token.expose()).await.err().unwrap();
     assert_eq!(refused.status, 401);
     world.stop().await;
 }
@@ -181,16 +186,17 @@ async fn connect_8_a_token_that_is_unknown_or_of_a_removed_host_opens_nothing() 
 async fn connect_7_another_machine_with_the_token_is_refused_and_the_first_stays() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let (machine, answer, first) = api.live_host("h1").await;
-    for thief in [
+    let api = Api::admin(&world).await;
+    let (machine, joined, first) = api.live_host("h1").await;
+    for impostor in [
         Machine { machine_id: "another-machine".to_owned(), ..machine.clone() },
         Machine { key: "another-key".to_owned(), ..machine.clone() },
     ] {
         let mut other =
-            SimHost::connect(world.console, answer.host_token.expose(), &thief, Opening::default()).await;
+            SimHost::connect(world.console, joined.host_token.expose(), &impostor, HelloOptions::default())
+                .await;
         let code = loop {
-            match soon("the refusal", other.next()).await {
+            match with_deadline("the refusal", other.next()).await {
                 Ok(frame) => assert!(matches!(frame.body, ToAgent::Error(_)), "{frame:?}"),
                 Err(code) => break code,
             }
@@ -205,35 +211,35 @@ async fn connect_7_another_machine_with_the_token_is_refused_and_the_first_stays
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_machine_that_joins_in_the_place_of_a_connected_one_takes_it_and_the_other_hears_no_more() {
+async fn replacement_machine_takes_over_and_old_one_is_disconnected() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let (old, answer, before) = api.live_host("h1").await;
+    let api = Api::admin(&world).await;
+    let (old, old_join, before) = api.live_host("h1").await;
     let (status, token) = api.call("POST", "/join-tokens", Some(json!({"for_host": "h1"}))).await;
     assert_eq!(status, StatusCode::CREATED, "{token}");
     let new = Machine { machine_id: "made-anew".to_owned(), key: "made-anew".to_owned(), ..old.clone() };
     let joined = new.join(world.console, token["token"].as_str().unwrap()).await;
-    let joined = joined.unwrap_or_else(|answer| panic!("{}", answer.text()));
-    assert_eq!(joined.host_id, answer.host_id);
-    assert_eq!(soon("the end of the old connection", before.task).await.unwrap(), 4003);
-    let _after = living(&world, &joined, &new).await;
+    let joined = joined.unwrap_or_else(|response| panic!("{}", response.text()));
+    assert_eq!(joined.host_id, old_join.host_id);
+    assert_eq!(with_deadline("the end of the old connection", before.task).await.unwrap(), 4003);
+    let _after = start_host(&world, &joined, &new).await;
     assert_eq!(api.host("h1").await.state, "online");
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_replicas_that_are_added_at_once_have_an_address_each() {
+async fn many_new_replicas_get_distinct_addresses() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, host) = api.live_host("h1").await;
     let compose = "name: shop\nservices:\n  web:\n    image: nginx\n    deploy: {replicas: 230}\n";
     let (status, body) = api.deploy(compose).await;
     assert_eq!(status, StatusCode::CREATED, "{body}");
     let addresses = || -> Vec<std::net::Ipv4Addr> {
-        let seen = host.seen.lock().unwrap();
-        let Some(state) = seen.states.last() else { return Vec::new() };
+        let observed = host.observed.lock().unwrap();
+        let Some(state) = observed.states.last() else { return Vec::new() };
         state.replicas.iter().flat_map(|spec| spec.networks.iter().map(|it| it.ip)).collect()
     };
     testkit::until("all of them", || addresses().len() == 230).await;
@@ -243,19 +249,19 @@ async fn many_replicas_that_are_added_at_once_have_an_address_each() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_is_told_the_credentials_of_its_own_images_and_no_others() {
+async fn host_gets_only_credentials_for_its_images() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, host) = api.live_host("h1").await;
     for registry in ["r.example:5000", "other.example", "index.docker.io"] {
         let body = json!({"registry": registry, "username": "robot", "password": format!("of {registry}")});
         let (status, body) = api.call("PUT", "/registries", Some(body)).await;
         assert!(status.is_success(), "{body}");
     }
-    let told = || -> Vec<String> {
-        let seen = host.seen.lock().unwrap();
-        let auth = seen.states.last().map(|state| state.registry.auth.clone()).unwrap_or_default();
+    let registries = || -> Vec<String> {
+        let observed = host.observed.lock().unwrap();
+        let auth = observed.states.last().map(|state| state.registry.auth.clone()).unwrap_or_default();
         auth.into_iter().map(|auth| auth.registry).collect()
     };
     for (image, registry) in [("r.example:5000/team/app:1", "r.example:5000"), ("nginx", "index.docker.io")] {
@@ -263,7 +269,7 @@ async fn a_host_is_told_the_credentials_of_its_own_images_and_no_others() {
             api.deploy(&format!("name: shop\nservices: {{web: {{image: '{image}'}}}}\n")).await;
         assert_eq!(status, StatusCode::CREATED, "{body}");
         assert_eq!(api.outcome(&body["id"]).await.state, "done");
-        testkit::until("its credential", || told() == [registry]).await;
+        testkit::until("its credential", || registries() == [registry]).await;
     }
     world.stop().await;
 }
@@ -273,54 +279,57 @@ async fn state_13_generations_and_epoch_survive_a_restart_of_the_server() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let machine = Machine::named("h1");
-    let answer = Api::of(&world).await.join(&machine).await;
-    let host = living(&world, &answer, &machine).await;
-    let before = host.seen.lock().unwrap().last().clone();
+    let joined = Api::admin(&world).await.join(&machine).await;
+    let host = start_host(&world, &joined, &machine).await;
+    let before = host.observed.lock().unwrap().last().clone();
     let password = world.first.admin_password.clone();
     world.stop().await;
-    assert_eq!(soon("the end", host.task).await.unwrap(), 1012, "come back later");
+    assert_eq!(with_deadline("the end", host.task).await.unwrap(), 1012, "come back later");
     let mut world = World::start(dir.path()).await;
     world.first.admin_password = password;
-    let opening = Opening { applied: Some((before.epoch.clone(), before.generation)), ..Opening::default() };
-    let again = opened(&world, &answer, &machine, opening).await;
-    let after = again.seen.lock().unwrap().last().clone();
+    let opening =
+        HelloOptions { applied: Some((before.epoch.clone(), before.generation)), ..HelloOptions::default() };
+    let again = start_host_with(&world, &joined, &machine, opening).await;
+    let after = again.observed.lock().unwrap().last().clone();
     assert_eq!(after.epoch, before.epoch);
     assert!(after.generation > before.generation);
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r26_a_host_that_has_applied_more_than_was_ever_numbered_adopts_and_no_other_does() {
+async fn r26_only_host_with_future_generation_enters_adoption() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, other) = api.live_host("h2").await;
     let machine = Machine::named("h1");
-    let answer = api.join(&machine).await;
-    let host = living(&world, &answer, &machine).await;
-    let before = host.seen.lock().unwrap().last().clone();
-    api.gone("h1", host).await;
+    let joined = api.join(&machine).await;
+    let host = start_host(&world, &joined, &machine).await;
+    let before = host.observed.lock().unwrap().last().clone();
+    api.disconnect("h1", host).await;
     let applied = Some((before.epoch.clone(), before.generation + 40));
-    let again = opened(&world, &answer, &machine, Opening { applied, ..Opening::default() }).await;
-    let after = again.seen.lock().unwrap().last().clone();
+    let again =
+        start_host_with(&world, &joined, &machine, HelloOptions { applied, ..HelloOptions::default() }).await;
+    let after = again.observed.lock().unwrap().last().clone();
     assert!(after.adopt && after.epoch != before.epoch && after.generation == 1, "{after:?}");
-    // It is so also after the next connection, until an operator decides.
+    // Adoption persists across connections until an operator ends it.
     let applied = Some((after.epoch.clone(), after.generation));
-    api.gone("h1", again).await;
-    let again = opened(&world, &answer, &machine, Opening { applied, ..Opening::default() }).await;
-    let later = again.seen.lock().unwrap().last().clone();
+    api.disconnect("h1", again).await;
+    let again =
+        start_host_with(&world, &joined, &machine, HelloOptions { applied, ..HelloOptions::default() }).await;
+    let later = again.observed.lock().unwrap().last().clone();
     assert!(later.adopt && later.epoch == after.epoch && later.generation == 2, "{later:?}");
     assert_eq!((api.host("h1").await.adopting, api.host("h2").await.adopting), (true, false));
-    let states = other.seen.lock().unwrap().states.clone();
+    let states = other.observed.lock().unwrap().states.clone();
     assert!(states.iter().all(|state| state.epoch == before.epoch && !(state.adopt && state.generation > 1)));
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deployment_reaches_the_host_is_done_when_it_runs_and_a_bad_one_goes_back() {
+async fn deployment_completes_on_host_and_bad_one_rolls_back() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (status, plan) = api.call("POST", "/projects/shop/plan", Some(files(WEB))).await;
     assert_eq!(status, StatusCode::OK, "{plan}");
     let plan: Plan = serde_json::from_value(plan).unwrap();
@@ -333,16 +342,20 @@ async fn a_deployment_reaches_the_host_is_done_when_it_runs_and_a_bad_one_goes_b
     assert_eq!(done.state, "done", "{done:?}");
     let service = api.service("web").await;
     assert_eq!((service.state.as_str(), service.ready, service.release), ("running", 1, Some(1)));
-    let state = host.seen.lock().unwrap().last().clone();
+    let state = host.observed.lock().unwrap().last().clone();
     assert_eq!(state.routes[0].upstreams.len(), 1);
     let (status, _) = api.deploy(WEB).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "the same again is nothing to do");
 
-    host.seen.lock().unwrap().fates.insert("docker.io/library/web:2".to_owned(), Fate::Unhealthy);
+    host.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/web:2".to_owned(), ImageBehavior::Unhealthy);
     let (_, body) = api.deploy(&WEB.replace("web:1", "web:2")).await;
-    let back = api.outcome(&body["id"]).await;
-    assert_eq!(back.state, "rolled back");
-    let reason = back.reason.unwrap();
+    let rolled_back = api.outcome(&body["id"]).await;
+    assert_eq!(rolled_back.state, "rolled back");
+    let reason = rolled_back.reason.unwrap();
     assert!(reason.starts_with("web: it is unhealthy: health check: nobody answers"), "{reason}");
     assert_eq!(api.service("web").await.release, Some(1));
 
@@ -356,9 +369,9 @@ async fn a_deployment_reaches_the_host_is_done_when_it_runs_and_a_bad_one_goes_b
     assert_eq!(api.service("web").await.image, "web:1");
     let (_, logs) = api.call("GET", "/services/shop/web/logs", None).await;
     assert_eq!(logs["items"][0]["text"], "a line", "{logs}");
-    // What became of each stands in the audit trail.
-    let (_, trail) = api.call("GET", "/audit?action=deployment", None).await;
-    let entries = trail["items"].as_array().unwrap().iter().rev();
+    // The audit log records each outcome.
+    let (_, audit) = api.call("GET", "/audit?action=deployment", None).await;
+    let entries = audit["items"].as_array().unwrap().iter().rev();
     let entries: Vec<_> =
         entries.map(|it| format!("{} {}", it["object"], it["action"]).replace('"', "")).collect();
     assert_eq!(
@@ -371,16 +384,16 @@ async fn a_deployment_reaches_the_host_is_done_when_it_runs_and_a_bad_one_goes_b
             "deployment/4 deployment.done"
         ]
     );
-    let failed = trail["items"].as_array().unwrap().iter().find(|it| it["action"] == "deployment.fail");
+    let failed = audit["items"].as_array().unwrap().iter().find(|it| it["action"] == "deployment.fail");
     assert_eq!(failed.unwrap()["after"]["reason"], reason.as_str());
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secret_is_sealed_reaches_the_host_as_a_file_and_nobody_else() {
+async fn secret_is_sealed_and_reaches_only_the_host_as_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, host) = api.live_host("h1").await;
     let compose = "services: {db: {image: 'db:1', secrets: [pw]}}\nsecrets: {pw: {external: true}}\n";
     let (status, body) = api.deploy(compose).await;
@@ -393,7 +406,7 @@ async fn a_secret_is_sealed_reaches_the_host_as_a_file_and_nobody_else() {
     let (_, body) = api.deploy(compose).await;
     let done = api.outcome(&body["id"]).await;
     assert_eq!(done.state, "done", "{done:?}");
-    let state = host.seen.lock().unwrap().last().clone();
+    let state = host.observed.lock().unwrap().last().clone();
     assert_eq!(state.files[0].inline_b64.as_ref().unwrap().expose(), "Y29ycmVjdCBob3JzZSBiYXR0ZXJ5");
     assert!(state.files[0].secret);
     let (_, list) = api.call("GET", "/projects/shop/secrets", None).await;
@@ -410,20 +423,20 @@ async fn a_secret_is_sealed_reaches_the_host_as_a_file_and_nobody_else() {
 async fn join_9_tokens_are_listed_and_revocable_and_guessing_is_limited() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let made = api.join_token().await;
-    let (status, _) = api.call("DELETE", &format!("/join-tokens/{}", made.item.id), None).await;
+    let api = Api::admin(&world).await;
+    let created = api.join_token().await;
+    let (status, _) = api.call("DELETE", &format!("/join-tokens/{}", created.item.id), None).await;
     assert_eq!(status, StatusCode::NO_CONTENT);
-    let refused = Machine::named("h1").join(world.console, &made.token).await.unwrap_err();
+    let refused = Machine::named("h1").join(world.console, &created.token).await.unwrap_err();
     assert_eq!(refused.status, 401, "{}", refused.text());
     let (_, list) = api.call("GET", "/join-tokens", None).await;
     assert_eq!(list["items"][0]["state"], "revoked", "{list}");
-    assert!(!list.to_string().contains(&made.token));
+    assert!(!list.to_string().contains(&created.token));
     let mut limited = false;
     for guess in 0..50 {
-        let answer =
+        let response =
             Machine::named("h1").join(world.console, &format!("mst_join_{guess}")).await.unwrap_err();
-        limited |= answer.status == 429;
+        limited |= response.status == 429;
     }
     assert!(limited, "fifty guesses and nobody minds");
     let (_, hosts) = api.call("GET", "/hosts", None).await;

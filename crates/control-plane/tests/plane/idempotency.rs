@@ -1,4 +1,4 @@
-//! A request that is sent again with its key does its work once.
+//! A request that is retried with the same idempotency key runs once.
 
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
@@ -28,7 +28,7 @@ impl Caller {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repetition_gets_the_first_answer_also_after_a_restart() {
+async fn retry_replays_first_response_even_after_restart() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let mut caller = Caller::admin(&world).await;
@@ -42,9 +42,9 @@ async fn a_repetition_gets_the_first_answer_also_after_a_restart() {
     let text = serde_json::from_str::<Value>(&first).unwrap()["token"].as_str().unwrap().to_owned();
     for entry in std::fs::read_dir(dir.path()).unwrap() {
         let path = entry.unwrap().path();
-        let holds =
+        let contains_token =
             std::fs::read(&path).unwrap_or_default().windows(text.len()).any(|part| part == text.as_bytes());
-        assert!(!holds, "{} holds the token's text", path.display());
+        assert!(!contains_token, "{} holds the token's text", path.display());
     }
     let world = World::start(dir.path()).await;
     caller.url = world.url() + "/api/v1";
@@ -65,30 +65,30 @@ async fn a_repetition_gets_the_first_answer_also_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn twins_at_once_make_one_thing() {
+async fn concurrent_duplicates_create_one_resource() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let caller = Caller::admin(&world).await;
     let body = json!({ "label": "a" });
-    let twins = (0..8).map(|_| caller.post("/tokens", "k1", &body));
-    let mut made = std::collections::BTreeSet::new();
-    for answer in futures_util::future::join_all(twins).await {
-        match answer.status() {
-            StatusCode::CREATED => drop(made.insert(answer.text().await.unwrap())),
+    let duplicates = (0..8).map(|_| caller.post("/tokens", "k1", &body));
+    let mut created = std::collections::BTreeSet::new();
+    for response in futures_util::future::join_all(duplicates).await {
+        match response.status() {
+            StatusCode::CREATED => drop(created.insert(response.text().await.unwrap())),
             StatusCode::CONFLICT => {
-                assert_eq!(answer.headers()["retry-after"], "1");
-                let problem: api::Problem = answer.json().await.unwrap();
+                assert_eq!(response.headers()["retry-after"], "1");
+                let problem: api::Problem = response.json().await.unwrap();
                 assert_eq!(problem.kind, "urn:muster:problem:in-progress");
             }
             other => panic!("{other}"),
         }
     }
-    assert_eq!((made.len(), caller.tokens().await), (1, 2));
+    assert_eq!((created.len(), caller.tokens().await), (1, 2));
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_belong_to_their_caller_and_what_changed_nothing_is_not_kept() {
+async fn keys_are_per_caller_and_failures_are_not_stored() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let caller = Caller::admin(&world).await;
@@ -101,11 +101,11 @@ async fn keys_belong_to_their_caller_and_what_changed_nothing_is_not_kept() {
     assert_eq!(ann.post("/tokens", "k1", &json!({ "label": "b" })).await.status(), StatusCode::CREATED);
     assert_eq!(caller.tokens().await, 3);
     for key in ["a b".to_owned(), "x".repeat(129)] {
-        let answer = caller.post("/tokens", &key, &good).await;
-        assert_eq!(answer.status(), StatusCode::BAD_REQUEST);
-        assert_eq!(answer.json::<api::Problem>().await.unwrap().field.as_deref(), Some("idempotency-key"));
+        let response = caller.post("/tokens", &key, &good).await;
+        assert_eq!(response.status(), StatusCode::BAD_REQUEST);
+        assert_eq!(response.json::<api::Problem>().await.unwrap().field.as_deref(), Some("idempotency-key"));
     }
-    let stranger = Caller { url: caller.url.clone(), token: "mss_junk".to_owned() };
-    assert_eq!(stranger.post("/tokens", "k1", &good).await.status(), StatusCode::UNAUTHORIZED);
+    let unauthenticated = Caller { url: caller.url.clone(), token: "mss_junk".to_owned() };
+    assert_eq!(unauthenticated.post("/tokens", "k1", &good).await.status(), StatusCode::UNAUTHORIZED);
     world.stop().await;
 }

@@ -1,4 +1,4 @@
-//! What agents report is what the API shows: nothing lost, nothing added, secrets masked.
+//! The API shows exactly what agents report, with secrets masked.
 
 use api::agents::{AgentQuery, Attribute};
 use opamp_proto::wire::{
@@ -10,10 +10,12 @@ use serde_json::json;
 use testkit::raw::Connection;
 use testkit::until_async;
 
-use crate::world::{World, agent_when, attribute, bare, config, full, heartbeat, typed, uid};
+use crate::world::{
+    World, agent_when, attribute, bare, config, full_report, heartbeat, typed_attribute, uid,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s2_what_a_later_message_leaves_out_stays() {
+async fn s2_omitted_fields_keep_previous_values() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
@@ -30,7 +32,7 @@ async fn s2_what_a_later_message_leaves_out_stays() {
             hash: vec![0xab].into(),
         }),
         custom_capabilities: Some(CustomCapabilities { capabilities: vec!["io.x".to_owned()] }),
-        ..full(1)
+        ..full_report(1)
     };
     assert_eq!(http.exchange(&headers, &first).await.status, 200);
     let before = agent_when(&admin, 1, "the agent", |agent| agent.effective_config.is_some()).await;
@@ -52,7 +54,7 @@ async fn s2_what_a_later_message_leaves_out_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scap_10_package_statuses_are_shown_as_they_were_sent_and_change_with_them() {
+async fn scap_10_package_statuses_are_shown_as_reported_and_updated() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
@@ -75,10 +77,10 @@ async fn scap_10_package_statuses_are_shown_as_they_were_sent_and_change_with_th
         server_provided_all_packages_hash: vec![0xcc].into(),
         error_message: error.to_owned(),
     };
-    let shown = |word: &str, error: serde_json::Value| {
+    let expected_json = |status_name: &str, error: serde_json::Value| {
         json!({
             "packages": { "collector": {
-                "name": "collector", "status": word, "agent_has_version": "0.1", "agent_has_hash": "aa01",
+                "name": "collector", "status": status_name, "agent_has_version": "0.1", "agent_has_hash": "aa01",
                 "server_offered_version": "0.2", "server_offered_hash": "bb", "error": error,
                 "download_percent": 12.5, "download_bytes_per_second": 1024.0,
             } },
@@ -86,42 +88,47 @@ async fn scap_10_package_statuses_are_shown_as_they_were_sent_and_change_with_th
             "error": error,
         })
     };
-    let first =
-        AgentToServer { package_statuses: Some(statuses(PackageStatusEnum::Downloading, "")), ..full(1) };
-    let answer = socket.ask(&first).await;
-    assert_ne!(answer.capabilities & ServerCapabilities::AcceptsPackagesStatus as u64, 0);
+    let first = AgentToServer {
+        package_statuses: Some(statuses(PackageStatusEnum::Downloading, "")),
+        ..full_report(1)
+    };
+    let response = socket.round_trip(&first).await;
+    assert_ne!(response.capabilities & ServerCapabilities::AcceptsPackagesStatus as u64, 0);
     let agent = agent_when(&admin, 1, "the agent", |agent| agent.package_statuses.is_some()).await;
-    assert_eq!(agent.package_statuses.unwrap(), shown("downloading", json!(null)));
+    assert_eq!(agent.package_statuses.unwrap(), expected_json("downloading", json!(null)));
     let failed = statuses(PackageStatusEnum::InstallFailed, "no space");
     let later = AgentToServer { package_statuses: Some(failed), ..heartbeat(1, 1) };
-    socket.ask(&later).await;
-    let expected = shown("installfailed", json!("no space"));
+    socket.round_trip(&later).await;
+    let expected = expected_json("installfailed", json!("no space"));
     agent_when(&admin, 1, "the failure", |agent| agent.package_statuses.as_ref() == Some(&expected)).await;
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s5_attributes_keep_their_types_and_selectors_see_them() {
+async fn s5_attributes_keep_their_types_and_match_selectors() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
-    let mut message = full(1);
+    let mut message = full_report(1);
     let any = |value| AnyValue { value: Some(value) };
     message.agent_description.as_mut().unwrap().non_identifying_attributes = vec![
-        typed("process.pid", Value::IntValue(i64::MAX)),
-        typed("ok", Value::BoolValue(true)),
-        typed("ratio", Value::DoubleValue(0.5)),
-        typed("raw", Value::BytesValue(vec![0, 255].into())),
-        typed(
+        typed_attribute("process.pid", Value::IntValue(i64::MAX)),
+        typed_attribute("ok", Value::BoolValue(true)),
+        typed_attribute("ratio", Value::DoubleValue(0.5)),
+        typed_attribute("raw", Value::BytesValue(vec![0, 255].into())),
+        typed_attribute(
             "list",
             Value::ArrayValue(ArrayValue {
                 values: vec![any(Value::IntValue(1)), any(Value::StringValue("x".into()))],
             }),
         ),
-        typed("map", Value::KvlistValue(KeyValueList { values: vec![typed("k", Value::BoolValue(false))] })),
+        typed_attribute(
+            "map",
+            Value::KvlistValue(KeyValueList { values: vec![typed_attribute("k", Value::BoolValue(false))] }),
+        ),
     ];
     let mut socket = world.websocket().await;
-    socket.ask(&message).await;
+    socket.round_trip(&message).await;
     let agent = agent_when(&admin, 1, "the agent", |_| true).await;
     let expected = [
         ("process.pid", "int", json!("9223372036854775807")),
@@ -157,7 +164,9 @@ async fn s18_secrets_of_an_effective_configuration_never_leave_through_the_api()
     let body = "exporters:\n  otlp:\n    headers:\n      - name: Authorization\n        value: Bearer hunter2\n    \
                 api_key: hunter2\n    endpoint: example:4317\n";
     let mut socket = world.websocket().await;
-    socket.ask(&AgentToServer { effective_config: Some(config("main.yaml", body)), ..full(1) }).await;
+    socket
+        .round_trip(&AgentToServer { effective_config: Some(config("main.yaml", body)), ..full_report(1) })
+        .await;
     let agent = agent_when(&admin, 1, "the configuration", |agent| agent.effective_config.is_some()).await;
     let text = serde_json::to_string(&agent).unwrap();
     assert!(!text.contains("hunter2"), "{text}");
@@ -167,13 +176,14 @@ async fn s18_secrets_of_an_effective_configuration_never_leave_through_the_api()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s19_all_capability_bits_are_shown_also_those_that_nobody_knows() {
+async fn s19_all_capability_bits_are_shown_including_unknown_ones() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
     let mut socket = world.websocket().await;
-    let answer = socket.ask(&AgentToServer { capabilities: 0xffff | 1 << 40, ..full(1) }).await;
-    assert!(answer.error_response.is_none() && answer.capabilities & 1 == 1);
+    let response =
+        socket.round_trip(&AgentToServer { capabilities: 0xffff | 1 << 40, ..full_report(1) }).await;
+    assert!(response.error_response.is_none() && response.capabilities & 1 == 1);
     let agent = agent_when(&admin, 1, "the agent", |_| true).await;
     assert_eq!(agent.summary.capabilities.len(), 16);
     assert_eq!(agent.capability_bits, (0xffff_u64 | 1 << 40).to_string());
@@ -182,17 +192,17 @@ async fn s19_all_capability_bits_are_shown_also_those_that_nobody_knows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s38_hostile_text_of_an_agent_is_text_in_json_and_nothing_else() {
+async fn s38_hostile_agent_text_is_returned_as_plain_json_text() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
     let name = "'><img src=x onerror=alert(1)>`${1}`\"\\\u{0}\u{202e}</script>";
-    let mut message = full(1);
+    let mut message = full_report(1);
     message.agent_description.as_mut().unwrap().identifying_attributes =
         vec![attribute("service.name", name)];
     message.health.as_mut().unwrap().last_error = name.to_owned();
     let mut socket = world.websocket().await;
-    socket.ask(&message).await;
+    socket.round_trip(&message).await;
     let agent = agent_when(&admin, 1, "the agent", |_| true).await;
     assert_eq!(agent.summary.name.as_deref(), Some(name));
     assert_eq!(agent.health.unwrap().last_error, name);
@@ -203,7 +213,7 @@ async fn s38_hostile_text_of_an_agent_is_text_in_json_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s35_a_wrong_instance_uid_is_refused_and_the_server_goes_on() {
+async fn s35_invalid_instance_uid_is_rejected_and_server_keeps_serving() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
@@ -211,40 +221,40 @@ async fn s35_a_wrong_instance_uid_is_refused_and_the_server_goes_on() {
     let headers = [("authorization", authorization.as_str())];
     for length in [0, 1, 15, 17, 26] {
         let mut http = Connection::to(world.opamp).await;
-        let message = AgentToServer { instance_uid: vec![7; length].into(), ..full(1) };
-        let answer = http.exchange(&headers, &message).await;
-        let error = answer.message().error_response.expect("an error");
+        let message = AgentToServer { instance_uid: vec![7; length].into(), ..full_report(1) };
+        let response = http.exchange(&headers, &message).await;
+        let error = response.message().error_response.expect("an error");
         assert_eq!(error.r#type, 1, "{length} bytes: {error:?}");
     }
     assert_eq!(admin.agents(&Default::default()).await.unwrap().total, 0);
     let mut http = Connection::to(world.opamp).await;
-    assert!(http.exchange(&headers, &full(1)).await.message().error_response.is_none());
+    assert!(http.exchange(&headers, &full_report(1)).await.message().error_response.is_none());
     agent_when(&admin, 1, "the good agent", |_| true).await;
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s14_an_agent_that_says_goodbye_or_hangs_up_is_disconnected_at_once() {
+async fn s14_agent_disconnect_or_closed_socket_disconnects_immediately() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
-    let mut polite = world.websocket().await;
-    polite.ask(&full(1)).await;
-    let mut rude = world.websocket().await;
-    rude.ask(&full(2)).await;
+    let mut graceful = world.websocket().await;
+    graceful.round_trip(&full_report(1)).await;
+    let mut abrupt = world.websocket().await;
+    abrupt.round_trip(&full_report(2)).await;
     let connected = |agent: &api::agents::AgentDetail| agent.summary.state == "connected";
     let agent = agent_when(&admin, 1, "the agent", connected).await;
     assert_eq!(agent.summary.transport.as_deref(), Some("websocket"));
     assert!(agent.summary.connected_since.is_some() && agent.summary.peer_address.is_some());
     let forget = admin.forget_agent(&uid(1).to_string()).await.unwrap_err();
     assert_eq!(forget.status(), Some(409));
-    polite
+    graceful
         .send_message(&AgentToServer { agent_disconnect: Some(AgentDisconnect {}), ..heartbeat(1, 1) })
         .await;
-    drop(rude);
+    drop(abrupt);
     for number in [1, 2] {
-        let gone = |agent: &api::agents::AgentDetail| agent.summary.state == "disconnected";
-        let agent = agent_when(&admin, number, "the end of its session", gone).await;
+        let is_disconnected = |agent: &api::agents::AgentDetail| agent.summary.state == "disconnected";
+        let agent = agent_when(&admin, number, "the end of its session", is_disconnected).await;
         assert_eq!(agent.summary.connected_since, None);
     }
     let query = AgentQuery { state: Some("disconnected".to_owned()), ..Default::default() };

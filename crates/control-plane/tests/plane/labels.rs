@@ -7,7 +7,7 @@ use api::labels::{LabelChange, LabelOutcome, Labels};
 use api::views::{NewView, ViewQuery};
 use testkit::raw::Connection;
 
-use crate::world::{World, agent_when, full, uid};
+use crate::world::{World, agent_when, full_report, uid};
 
 fn labels(list: &[(&str, &str)]) -> BTreeMap<String, String> {
     list.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
@@ -19,7 +19,7 @@ async fn with_agents(world: &World, count: u8) -> api::Client {
     let mut http = Connection::to(world.opamp).await;
     for number in 1..=count {
         let headers = [("authorization", authorization.as_str())];
-        assert_eq!(http.exchange(&headers, &full(number)).await.status, 200);
+        assert_eq!(http.exchange(&headers, &full_report(number)).await.status, 200);
         agent_when(&admin, number, "the agent", |_| true).await;
     }
     admin
@@ -31,7 +31,7 @@ async fn selected(client: &api::Client, selector: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn labels_are_shown_and_selected_by_and_go_when_they_are_removed() {
+async fn labels_are_shown_selectable_and_removable() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = with_agents(&world, 2).await;
@@ -61,7 +61,7 @@ async fn labels_are_shown_and_selected_by_and_go_when_they_are_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_change_of_labels_is_refused_with_the_field() {
+async fn invalid_label_change_is_rejected_with_field() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
@@ -97,20 +97,23 @@ async fn a_view_is_saved_for_everybody_until_it_is_removed() {
         ..Default::default()
     };
     let new = NewView { name: "  Production ".to_owned(), query: query.clone() };
-    let made = admin.create_view(&new).await.unwrap();
-    assert_eq!((made.name.as_str(), made.created_by.as_str(), &made.query), ("Production", "admin", &query));
-    assert_eq!(admin.views().await.unwrap().items, std::slice::from_ref(&made));
+    let created = admin.create_view(&new).await.unwrap();
+    assert_eq!(
+        (created.name.as_str(), created.created_by.as_str(), &created.query),
+        ("Production", "admin", &query)
+    );
+    assert_eq!(admin.views().await.unwrap().items, std::slice::from_ref(&created));
     assert_eq!(admin.create_view(&new).await.unwrap_err().status(), Some(409));
-    let wrong = NewView { query: ViewQuery { selector: Some("(".to_owned()), ..query }, ..new };
-    assert_eq!(admin.create_view(&wrong).await.unwrap_err().status(), Some(422));
-    admin.delete_view(&made.id).await.unwrap();
-    assert_eq!(admin.delete_view(&made.id).await.unwrap_err().status(), Some(404));
+    let invalid = NewView { query: ViewQuery { selector: Some("(".to_owned()), ..query }, ..new };
+    assert_eq!(admin.create_view(&invalid).await.unwrap_err().status(), Some(422));
+    admin.delete_view(&created.id).await.unwrap();
+    assert_eq!(admin.delete_view(&created.id).await.unwrap_err().status(), Some(404));
     assert!(admin.views().await.unwrap().items.is_empty());
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_view_holds_nothing_unseen_and_nothing_that_the_list_would_refuse() {
+async fn view_rejects_invisible_characters_and_invalid_queries() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
@@ -122,15 +125,15 @@ async fn a_view_holds_nothing_unseen_and_nothing_that_the_list_would_refuse() {
         assert_eq!((problem.status, problem.field.as_deref()), (422, Some(field)), "{new:?}");
     };
     let text = |text: &str| Some(text.to_owned());
-    for unseen in ["a\u{202e}b", "a\u{200b}b", "a\nb", "\u{feff}", "a\u{2066}"] {
+    for invisible in ["a\u{202e}b", "a\u{200b}b", "a\nb", "\u{feff}", "a\u{2066}"] {
         let none = ViewQuery::default;
-        refused(unseen, none(), "name").await;
-        refused("v", ViewQuery { q: text(unseen), ..none() }, "query.q").await;
-        refused("v", ViewQuery { selector: text(&format!("a=\"{unseen}\"")), ..none() }, "query.selector")
+        refused(invisible, none(), "name").await;
+        refused("v", ViewQuery { q: text(invisible), ..none() }, "query.q").await;
+        refused("v", ViewQuery { selector: text(&format!("a=\"{invisible}\"")), ..none() }, "query.selector")
             .await;
-        refused("v", ViewQuery { config: text(unseen), ..none() }, "query.config").await;
-        refused("v", ViewQuery { columns: vec![unseen.to_owned()], ..none() }, "query.columns").await;
-        let set = Labels { labels: labels(&[("a", unseen)]) };
+        refused("v", ViewQuery { config: text(invisible), ..none() }, "query.config").await;
+        refused("v", ViewQuery { columns: vec![invisible.to_owned()], ..none() }, "query.columns").await;
+        let set = Labels { labels: labels(&[("a", invisible)]) };
         assert_eq!(admin.set_labels(&uid(1).to_string(), &set).await.unwrap_err().status(), Some(422));
     }
     for (field, query) in [

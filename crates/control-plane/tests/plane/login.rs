@@ -1,4 +1,4 @@
-//! Logging in: cookies and tokens, the CSRF header, the budgets, what each route says to strangers.
+//! Login: cookies and tokens, the CSRF header, throttling, and responses to unauthenticated requests.
 
 mod sign_in;
 
@@ -18,7 +18,7 @@ fn password(world: &World) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_route_is_closed_to_whoever_is_not_logged_in() {
+async fn every_route_requires_authentication() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let routes = [
@@ -41,13 +41,13 @@ async fn every_route_is_closed_to_whoever_is_not_logged_in() {
             let method = Method::from_bytes(method.as_bytes()).unwrap();
             let mut request = client.request(method, format!("{}/api/v1{path}", world.url()));
             if let Some(credential) = &credential {
-                // An agent's token opens nothing here.
+                // An agent's enrolment token is not valid here.
                 request = request.header("authorization", credential).header("cookie", "muster_session=x");
             }
-            let answer = request.send().await.unwrap();
-            assert_eq!(answer.status(), StatusCode::UNAUTHORIZED, "{path}");
-            assert_eq!(answer.headers()["content-type"], "application/problem+json", "{path}");
-            let problem: Problem = answer.json().await.unwrap();
+            let response = request.send().await.unwrap();
+            assert_eq!(response.status(), StatusCode::UNAUTHORIZED, "{path}");
+            assert_eq!(response.headers()["content-type"], "application/problem+json", "{path}");
+            let problem: Problem = response.json().await.unwrap();
             assert_eq!(
                 (problem.status, problem.kind.as_str()),
                 (401, "urn:muster:problem:not-logged-in"),
@@ -62,17 +62,17 @@ async fn every_route_is_closed_to_whoever_is_not_logged_in() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cookie_reads_and_with_its_csrf_token_writes() {
+async fn cookie_allows_reads_and_writes_need_csrf_token() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let answer = log_in(&world, "admin", &password(&world), false).await;
-    assert_eq!(answer.status(), StatusCode::OK);
-    let set_cookie = answer.headers()["set-cookie"].to_str().unwrap().to_owned();
+    let response = log_in(&world, "admin", &password(&world), false).await;
+    assert_eq!(response.status(), StatusCode::OK);
+    let set_cookie = response.headers()["set-cookie"].to_str().unwrap().to_owned();
     for attribute in ["HttpOnly", "SameSite=Strict", "Path=/"] {
         assert!(set_cookie.contains(attribute), "{set_cookie}");
     }
     let cookie = set_cookie.split(';').next().unwrap().to_owned();
-    let session: api::session::Session = answer.json().await.unwrap();
+    let session: api::session::Session = response.json().await.unwrap();
     assert_eq!((session.user.name.as_str(), session.user.role.as_str()), ("admin", "admin"));
     assert_eq!(session.token, None);
 
@@ -92,48 +92,48 @@ async fn a_cookie_reads_and_with_its_csrf_token_writes() {
     let again = client.get(world.url() + "/api/v1/session").header("cookie", &cookie).send().await.unwrap();
     assert_eq!(again.json::<api::session::Session>().await.unwrap(), session);
     let session_url = world.url() + "/api/v1/session";
-    let leave = client.delete(session_url).header("cookie", &cookie).header("x-csrf-token", &session.csrf);
-    assert_eq!(leave.send().await.unwrap().status(), StatusCode::NO_CONTENT);
+    let logout = client.delete(session_url).header("cookie", &cookie).header("x-csrf-token", &session.csrf);
+    assert_eq!(logout.send().await.unwrap().status(), StatusCode::NO_CONTENT);
     let after = client.get(&tokens).header("cookie", &cookie).send().await.unwrap();
     assert_eq!(after.status(), StatusCode::UNAUTHORIZED);
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_password_and_a_wrong_user_are_told_alike_and_guessing_is_slowed_down() {
+async fn wrong_password_and_unknown_user_look_alike_and_are_throttled() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let began = std::time::Instant::now();
-    let mut told = Vec::new();
+    let started = std::time::Instant::now();
+    let mut problems = Vec::new();
     for user in ["admin", "nobody"] {
-        let answer = log_in(&world, user, "wrong", false).await;
-        assert_eq!(answer.status(), StatusCode::UNAUTHORIZED);
-        told.push(answer.json::<Problem>().await.unwrap());
+        let response = log_in(&world, user, "wrong", false).await;
+        assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
+        problems.push(response.json::<Problem>().await.unwrap());
     }
-    assert_eq!(told[0], told[1]);
-    // One attempt comes back every six seconds, so guess until the next one is well away.
+    assert_eq!(problems[0], problems[1]);
+    // One attempt is refilled every six seconds, so guess until the next one is well away.
     let mut checked = 2;
-    let blocked = testkit::look_for(async || {
-        let answer = log_in(&world, "admin", "wrong", false).await;
-        if answer.status() == StatusCode::UNAUTHORIZED {
+    let blocked = testkit::poll_until_some(async || {
+        let response = log_in(&world, "admin", "wrong", false).await;
+        if response.status() == StatusCode::UNAUTHORIZED {
             checked += 1;
-            assert!(checked <= 10 + began.elapsed().as_secs() / 6, "{checked} guesses were checked");
+            assert!(checked <= 10 + started.elapsed().as_secs() / 6, "{checked} guesses were checked");
             return None;
         }
-        assert_eq!(answer.status(), StatusCode::TOO_MANY_REQUESTS);
-        let wait: u64 = answer.headers()["retry-after"].to_str().unwrap().parse().unwrap();
+        assert_eq!(response.status(), StatusCode::TOO_MANY_REQUESTS);
+        let wait: u64 = response.headers()["retry-after"].to_str().unwrap().parse().unwrap();
         assert!((1..=6).contains(&wait), "{wait}");
         (wait >= 4).then_some(())
     });
     testkit::within(std::time::Duration::from_secs(90), "a long pause", blocked).await;
-    // The right password is not looked at either, or guessing would go on by watching for it.
+    // The correct password is not checked either; otherwise guessing could continue.
     let right = log_in(&world, "admin", &password(&world), false).await;
     assert_eq!(right.status(), StatusCode::TOO_MANY_REQUESTS);
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_that_makes_no_sense_names_the_field() {
+async fn invalid_login_body_names_the_field() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     for (body, field) in [
@@ -143,9 +143,9 @@ async fn a_login_that_makes_no_sense_names_the_field() {
         (json!({ "username": "admin", "password": "x".repeat(1025) }), "password"),
     ] {
         let url = world.url() + "/api/v1/session";
-        let answer = reqwest::Client::new().post(url).json(&body).send().await.unwrap();
-        assert_eq!(answer.status(), StatusCode::UNPROCESSABLE_ENTITY, "{body}");
-        assert_eq!(answer.json::<Problem>().await.unwrap().field.as_deref(), Some(field), "{body}");
+        let response = reqwest::Client::new().post(url).json(&body).send().await.unwrap();
+        assert_eq!(response.status(), StatusCode::UNPROCESSABLE_ENTITY, "{body}");
+        assert_eq!(response.json::<Problem>().await.unwrap().field.as_deref(), Some(field), "{body}");
     }
     world.stop().await;
 }

@@ -1,85 +1,96 @@
-//! Hosts that lose what they ran, or are lost themselves: what is left of it in the server goes, and what has no place gets
-//! one as soon as there is one.
+//! Hosts that lose containers or are lost themselves: the server removes stale records, and places unplaced replicas as
+//! soon as a host is available.
 
 use host_proto::id::{HostId, VolumeId};
-use host_proto::message::{LeftVolume, ReplicaStatus};
+use host_proto::message::{OrphanedVolume, ReplicaStatus};
 use host_proto::report::{ReplicaReport, ReplicaState};
 use host_proto::{ToAgent, ToServer};
 use reqwest::StatusCode;
 use serde_json::json;
 
-use testkit::{Machine, Opening, SimHost};
+use testkit::{HelloOptions, Machine, SimHost};
 
-use crate::hosts::{Api, Living, deployed, files, opened};
+use crate::hosts::{Api, RunningHost, deploy_ok, files, start_host_with};
 use crate::world::World;
 
 fn web(version: u32, replicas: u32) -> String {
     format!("services: {{web: {{image: 'web:{version}', deploy: {{replicas: {replicas}}}}}}}\n")
 }
 
-/// A host that lost a container cannot say that it removed it. It is gone all the same when the host has applied a state
+/// A host that lost a container cannot report its removal. The replica is deleted once the host has applied a state
 /// without it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_its_host_does_not_have_is_gone_when_it_has_applied_a_state_without_it() {
+async fn lost_replica_is_deleted_once_host_applies_state_without_it() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let (machine, answer, host) = api.live_host("h1").await;
-    deployed(&api, &web(1, 2)).await;
-    let last = host.seen.lock().unwrap().last().clone();
-    api.gone("h1", host).await;
-    // Nobody there can say that the second one was removed; it is not there when the host is back.
-    let (_, begun) = api.deploy(&web(1, 1)).await;
+    let api = Api::admin(&world).await;
+    let (machine, join_response, host) = api.live_host("h1").await;
+    deploy_ok(&api, &web(1, 2)).await;
+    let last = host.observed.lock().unwrap().last().clone();
+    api.disconnect("h1", host).await;
+    // The offline host cannot report the second replica's removal, and no longer has it on reconnect.
+    let (_, started) = api.deploy(&web(1, 1)).await;
     let is_removing = async || api.service("web").await.replicas.iter().any(|it| it.phase == "removing");
     testkit::until_async("the second one to go", is_removing).await;
     let applied = Some((last.epoch, last.generation));
-    let _host =
-        opened(&world, &answer, &machine, Opening { applied, blind: true, ..Opening::default() }).await;
-    assert_eq!(api.outcome(&begun["id"]).await.state, "done");
+    let _host = start_host_with(
+        &world,
+        &join_response,
+        &machine,
+        HelloOptions { applied, replicas_unknown: true, ..HelloOptions::default() },
+    )
+    .await;
+    assert_eq!(api.outcome(&started["id"]).await.state, "done");
     testkit::until_async("one replica", async || api.service("web").await.replicas.len() == 1).await;
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_that_joined_a_moment_ago_is_joining_and_nothing_is_wrong_with_it() {
+async fn new_host_is_joining_without_problems() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let machine = Machine::named("h1");
-    let answer = api.join(&machine).await;
+    let join_response = api.join(&machine).await;
     let joined = api.host("h1").await;
     assert_eq!((&*joined.state, joined.problems, joined.since), ("joining", Vec::new(), None));
-    let host = opened(&world, &answer, &machine, Opening::default()).await;
+    let host = start_host_with(&world, &join_response, &machine, HelloOptions::default()).await;
     assert_eq!(api.host("h1").await.state, "online");
-    api.gone("h1", host).await;
-    // It has been there: it is not joining any more.
+    api.disconnect("h1", host).await;
+    // A host that has connected once is no longer joining.
     assert_ne!(api.host("h1").await.state, "joining");
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r26_a_host_of_a_history_that_the_database_does_not_know_adopts_until_an_operator_decides() {
+async fn r26_host_with_unknown_epoch_adopts_until_operator_decides() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let (machine, answer, host) = api.live_host("h1").await;
+    let api = Api::admin(&world).await;
+    let (machine, join_response, host) = api.live_host("h1").await;
     assert!(!api.host("h1").await.adopting);
-    api.gone("h1", host).await;
+    api.disconnect("h1", host).await;
     let applied = Some(("another".to_owned(), 3));
-    let host = opened(&world, &answer, &machine, Opening { applied, ..Opening::default() }).await;
-    deployed(&api, &web(1, 1)).await;
+    let host = start_host_with(
+        &world,
+        &join_response,
+        &machine,
+        HelloOptions { applied, ..HelloOptions::default() },
+    )
+    .await;
+    deploy_ok(&api, &web(1, 1)).await;
     assert!(api.host("h1").await.adopting);
-    assert!(host.seen.lock().unwrap().states.iter().all(|state| state.adopt && state.epoch != "another"));
+    assert!(host.observed.lock().unwrap().states.iter().all(|state| state.adopt && state.epoch != "another"));
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_lost_its_host_gets_another_when_there_is_one_and_says_so_until_then() {
+async fn replicas_of_lost_host_wait_with_reason_and_are_rescheduled() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, _host) = api.live_host("h1").await;
-    deployed(&api, &web(1, 2)).await;
+    deploy_ok(&api, &web(1, 2)).await;
     let (status, body) = api.call("DELETE", "/hosts/h1?force=true", None).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
     testkit::until_async("its reason", async || {
@@ -87,7 +98,7 @@ async fn what_lost_its_host_gets_another_when_there_is_one_and_says_so_until_the
         service.ready == 0 && service.waits_for.is_some_and(|it| it.contains("no hosts yet"))
     })
     .await;
-    // Neither the same files nor the same number is nothing to do now.
+    // Redeploying the same files or scaling to the same count is not a no-op here.
     let scale = json!({ "replicas": 2 });
     for (status, refused) in
         [api.deploy(&web(1, 2)).await, api.call("POST", "/services/shop/web/scale", Some(scale)).await]
@@ -100,14 +111,14 @@ async fn what_lost_its_host_gets_another_when_there_is_one_and_says_so_until_the
     testkit::until_async("its replicas", async || api.service("web").await.ready == 2).await;
     assert_eq!(api.service("web").await.waits_for, None);
 
-    // The next one is closed when the host is lost, and opened afterwards.
+    // The next host is cordoned when this one is lost, and uncordoned afterwards.
     let (_, _, _host) = api.live_host("h3").await;
     api.call("PATCH", "/hosts/h3", Some(json!({ "mode": "cordoned" }))).await;
     let (status, body) = api.call("DELETE", "/hosts/h2?force=true", None).await;
     assert_eq!(status, StatusCode::NO_CONTENT, "{body}");
     testkit::until_async("its reason", async || {
-        let waits = api.service("web").await.waits_for;
-        waits.is_some_and(|it| it.contains("h3 is cordoned"))
+        let reason = api.service("web").await.waits_for;
+        reason.is_some_and(|it| it.contains("h3 is cordoned"))
     })
     .await;
     api.call("PATCH", "/hosts/h3", Some(json!({ "mode": "normal" }))).await;
@@ -116,14 +127,14 @@ async fn what_lost_its_host_gets_another_when_there_is_one_and_says_so_until_the
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_release_without_replicas_is_none_to_go_back_to_by_itself() {
+async fn rollback_skips_release_without_replicas() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, _host) = api.live_host("h1").await;
-    deployed(&api, &web(1, 1)).await;
-    deployed(&api, &web(1, 0)).await;
-    deployed(&api, &web(2, 1)).await;
+    deploy_ok(&api, &web(1, 1)).await;
+    deploy_ok(&api, &web(1, 0)).await;
+    deploy_ok(&api, &web(2, 1)).await;
     let (_, releases) = api.call("GET", "/services/shop/web/releases", None).await;
     let served: Vec<_> =
         releases["items"].as_array().unwrap().iter().map(|it| it["served"].clone()).collect();
@@ -137,15 +148,15 @@ async fn a_release_without_replicas_is_none_to_go_back_to_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_that_is_not_connected_says_so_at_once_and_when_it_was_also_after_a_restart_of_the_server() {
+async fn disconnect_is_shown_immediately_and_last_seen_survives_restart() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let password = world.first.admin_password.clone();
-    let api = Api::of(&world).await;
-    let (_, _, gone) = api.live_host("h1").await;
+    let api = Api::admin(&world).await;
+    let (_, _, lost) = api.live_host("h1").await;
     let (_, _, _host) = api.live_host("h2").await;
-    deployed(&api, &web(1, 2)).await;
-    api.gone("h1", gone).await;
+    deploy_ok(&api, &web(1, 2)).await;
+    api.disconnect("h1", lost).await;
     let host = api.host("h1").await;
     assert_eq!(host.state, "online", "it may be back in a moment");
     assert!(
@@ -158,115 +169,124 @@ async fn a_host_that_is_not_connected_says_so_at_once_and_when_it_was_also_after
     world.stop().await;
     let mut world = World::start(dir.path()).await;
     world.first.admin_password = password;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let after = (api.host("h1").await.last_seen, api.host("h2").await.last_seen);
     assert!(after.0 == before.0 && after.1 >= before.1, "{after:?}, before {before:?}");
     world.stop().await;
 }
 
-/// What was made when nobody wanted it any more is known to its host alone: it goes all the same, and the budget of
-/// removals does not hold up what goes with it.
+/// A container that was created after its replica was deleted is known only to its host. It is still removed, and it
+/// raises the removal budget so that other removals are not held up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r33_a_container_of_a_replica_that_nobody_knows_may_go_as_soon_as_its_host_tells_of_it() {
+async fn r33_unknown_replica_may_be_removed_once_host_reports_it() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let mut host = api.sim_host("h1").await;
-    let mut tells = async |state: Option<ReplicaState>| {
+    let mut report_state = async |state: Option<ReplicaState>| {
         if let Some(state) = state {
-            let replicas = vec![ReplicaReport { state, ..stranger() }];
-            host.say(ToServer::ReplicaStatus(ReplicaStatus { replicas })).await;
+            let replicas = vec![ReplicaReport { state, ..unknown_replica() }];
+            host.send(ToServer::ReplicaStatus(ReplicaStatus { replicas })).await;
         }
         loop {
-            let frame = testkit::soon("a state", host.next()).await.unwrap();
+            let frame = testkit::with_deadline("a state", host.next()).await.unwrap();
             if let ToAgent::DesiredState(state) = &frame.body {
                 let removals = state.removals.replicas;
-                host.obey(frame).await;
+                host.handle(frame).await;
                 return removals;
             }
-            host.obey(frame).await;
+            host.handle(frame).await;
         }
     };
-    // The first only adopts, and is followed by one that does not.
-    assert_eq!((tells(None).await, tells(None).await), (0, 0));
-    assert_eq!(tells(Some(ReplicaState::Running)).await, 1);
-    assert_eq!(tells(Some(ReplicaState::Removed)).await, 0);
+    // The first state only adopts, and is followed by one that does not.
+    assert_eq!((report_state(None).await, report_state(None).await), (0, 0));
+    assert_eq!(report_state(Some(ReplicaState::Running)).await, 1);
+    assert_eq!(report_state(Some(ReplicaState::Removed)).await, 0);
     world.stop().await;
 }
 
-fn stranger() -> ReplicaReport {
+fn unknown_replica() -> ReplicaReport {
     let ids = ("rep_1".parse().unwrap(), "svc_1".parse().unwrap(), "rel_1".parse().unwrap());
-    let report = ReplicaReport::of(ids, "h", ReplicaState::Running);
+    let report = ReplicaReport::new(ids, "h", ReplicaState::Running);
     ReplicaReport { container_id: Some("c".to_owned()), ..report }
 }
 
-fn left(seed: u8) -> LeftVolume {
+fn leftover_volume(seed: u8) -> OrphanedVolume {
     let volume_id = VolumeId::generate(1, [seed; 10]);
     let text = volume_id.as_str().to_ascii_lowercase();
     let name = format!("muster-shop-data-{}", &text[text.len() - 6..]);
-    LeftVolume { volume_id, name, host_id: None }
+    OrphanedVolume { volume_id, name, host_id: None }
 }
 
-/// A host that comes back with a history that the server does not know, a volume, and what uses it.
-async fn forgotten(world: &World, api: &Api<'_>, name: &str, volumes: Vec<LeftVolume>) -> Living {
+/// Connects a host with an unknown epoch, these leftover volumes and an unknown replica.
+async fn host_with_unknown_state(
+    world: &World,
+    api: &Api<'_>,
+    name: &str,
+    volumes: Vec<OrphanedVolume>,
+) -> RunningHost {
     let machine = Machine::named(name);
-    let answer = api.join(&machine).await;
+    let join_response = api.join(&machine).await;
     let ids = ("rep_1".parse().unwrap(), "svc_1".parse().unwrap(), "rel_1".parse().unwrap());
     let report = ReplicaReport {
         container_id: Some("c0ffee".to_owned()),
-        ..ReplicaReport::of(ids, "h", ReplicaState::Running)
+        ..ReplicaReport::new(ids, "h", ReplicaState::Running)
     };
-    let opening = Opening {
+    let opening = HelloOptions {
         applied: Some(("another".to_owned(), 3)),
         replicas: vec![report.clone()],
-        ..Opening::default()
+        ..HelloOptions::default()
     };
-    let host = SimHost::connect(world.console, answer.host_token.expose(), &machine, opening).await;
-    let seen = host.seen.clone();
+    let host = SimHost::connect(world.console, join_response.host_token.expose(), &machine, opening).await;
+    let observed = host.state.clone();
     {
-        let mut seen = seen.lock().unwrap();
-        seen.left_volumes = volumes;
-        seen.replicas.insert(report.replica_id.to_string(), report);
+        let mut observed = observed.lock().unwrap();
+        observed.left_volumes = volumes;
+        observed.replicas.insert(report.replica_id.to_string(), report);
     }
-    let host = Living { seen, task: tokio::spawn(host.live()) };
-    testkit::until("a state", || !host.seen.lock().unwrap().states.is_empty()).await;
+    let host = RunningHost { observed, task: tokio::spawn(host.run()) };
+    testkit::until("a state", || !host.observed.lock().unwrap().states.is_empty()).await;
     host
 }
 
-const KEPT: &str = "services: {web: {image: 'web:1', volumes: ['data:/data']}}\nvolumes: {data: {}}\n";
+const WITH_VOLUME: &str = "services: {web: {image: 'web:1', volumes: ['data:/data']}}\nvolumes: {data: {}}\n";
 
-/// What was deployed after the back-up is deployed again: not beside its data, and not before its old containers are gone.
+/// A project that was deployed after the backup is deployed again. It must reuse its data, and only after its old
+/// containers are removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r26_a_volume_that_a_restored_server_does_not_know_is_taken_over_where_it_lies() {
+async fn r26_restored_server_takes_over_unknown_volume_in_place() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, first) = api.live_host("h1").await;
-    let volume = left(7);
-    let host = forgotten(&world, &api, "h2", vec![volume.clone()]).await;
+    let volume = leftover_volume(7);
+    let host = host_with_unknown_state(&world, &api, "h2", vec![volume.clone()]).await;
     testkit::until_async("its volume to be told", async || {
         let (_, host) = api.call("GET", "/hosts/h2", None).await;
         host["problems"].to_string().contains(&volume.name)
     })
     .await;
-    let (status, refused) = api.deploy(KEPT).await;
+    let (status, refused) = api.deploy(WITH_VOLUME).await;
     assert_eq!(status, StatusCode::CONFLICT, "{refused}");
-    let why = refused["detail"].as_str().unwrap();
-    assert!(why.contains(&volume.name) && why.contains("muster hosts set h2 --adopting=false"), "{why}");
+    let detail = refused["detail"].as_str().unwrap();
+    assert!(
+        detail.contains(&volume.name) && detail.contains("muster hosts set h2 --adopting=false"),
+        "{detail}"
+    );
 
     let (status, patched) = api.call("PATCH", "/hosts/h2", Some(json!({ "adopting": false }))).await;
     assert_eq!(status, StatusCode::OK, "{patched}");
     testkit::until_async("its containers to go", async || {
-        let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files(KEPT))).await;
+        let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files(WITH_VOLUME))).await;
         plan["warnings"].to_string().contains("with its data; it was unknown to this server")
     })
     .await;
-    deployed(&api, KEPT).await;
+    deploy_ok(&api, WITH_VOLUME).await;
     assert_eq!(api.service("web").await.replicas[0].host, "h2");
-    let state = host.seen.lock().unwrap().last().clone();
-    let told: Vec<_> = state.volumes.iter().map(|it| (&it.id, &it.name)).collect();
-    assert_eq!(told, [(&volume.volume_id, &volume.name)]);
-    assert!(first.seen.lock().unwrap().states.iter().all(|it| it.volumes.is_empty()));
+    let state = host.observed.lock().unwrap().last().clone();
+    let volumes_sent: Vec<_> = state.volumes.iter().map(|it| (&it.id, &it.name)).collect();
+    assert_eq!(volumes_sent, [(&volume.volume_id, &volume.name)]);
+    assert!(first.observed.lock().unwrap().states.iter().all(|it| it.volumes.is_empty()));
     testkit::until_async("nothing to be unknown", async || {
         !api.host("h2").await.problems.iter().any(|it| it.contains("unknown to this server"))
     })
@@ -274,41 +294,43 @@ async fn r26_a_volume_that_a_restored_server_does_not_know_is_taken_over_where_i
     world.stop().await;
 }
 
-/// A host is not believed that it has what belongs to a project already.
+/// A host's claim to a volume that already belongs to a project is ignored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_cannot_say_that_it_has_the_volume_of_a_project() {
+async fn host_cannot_claim_volume_of_a_project() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, first) = api.live_host("h1").await;
-    deployed(&api, KEPT).await;
-    let known = first.seen.lock().unwrap().last().volumes[0].clone();
-    let said = LeftVolume { volume_id: known.id, name: "muster-other-data-1".to_owned(), host_id: None };
-    let mine = left(7);
-    let host = forgotten(&world, &api, "h2", vec![said, mine.clone()]).await;
+    deploy_ok(&api, WITH_VOLUME).await;
+    let known = first.observed.lock().unwrap().last().volumes[0].clone();
+    let claimed =
+        OrphanedVolume { volume_id: known.id, name: "muster-other-data-1".to_owned(), host_id: None };
+    let own_volume = leftover_volume(7);
+    let host = host_with_unknown_state(&world, &api, "h2", vec![claimed, own_volume.clone()]).await;
     testkit::until_async("what it says to be told", async || {
         let problems = api.host("h2").await.problems.join("; ");
-        problems.contains(&format!("it has the volume {}, unknown", mine.name))
+        problems.contains(&format!("it has the volume {}, unknown", own_volume.name))
     })
     .await;
-    // And it gets nothing of a project by having one of its names.
-    deployed(&api, &KEPT.replace("web:1", "web:2")).await;
+    // Having a volume with a matching name does not attract the project's replicas.
+    deploy_ok(&api, &WITH_VOLUME.replace("web:1", "web:2")).await;
     assert_eq!(api.service("web").await.replicas[0].host, "h1");
     drop(host);
     world.stop().await;
 }
 
-/// A machine that left and joined again as another host is one that lost its data, and says so.
+/// A machine that rejoined as a different host gets a new, empty volume, and the server reports where the old data may
+/// be.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_volume_that_was_made_for_another_host_stays_and_the_new_one_is_not_told_as_it() {
+async fn volume_of_previous_host_is_retained_and_not_reused() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
-    let other = LeftVolume { host_id: Some(HostId::generate(1, [9; 10])), ..left(7) };
+    let api = Api::admin(&world).await;
+    let other = OrphanedVolume { host_id: Some(HostId::generate(1, [9; 10])), ..leftover_volume(7) };
     let (_, _, host) = api.live_host("h1").await;
-    host.seen.lock().unwrap().left_volumes = vec![other.clone()];
-    deployed(&api, "services: {front: {image: 'front:1'}}\n").await;
-    let both = KEPT.replace("services: {", "services: {front: {image: 'front:1'}, ");
+    host.observed.lock().unwrap().left_volumes = vec![other.clone()];
+    deploy_ok(&api, "services: {front: {image: 'front:1'}}\n").await;
+    let both = WITH_VOLUME.replace("services: {", "services: {front: {image: 'front:1'}, ");
     let mut plan = serde_json::Value::Null;
     testkit::until_async("a warning", async || {
         plan = api.call("POST", "/projects/shop/plan", Some(files(&both))).await.1;
@@ -316,7 +338,7 @@ async fn a_volume_that_was_made_for_another_host_stays_and_the_new_one_is_not_to
     })
     .await;
     assert_eq!(plan["refusals"], json!([]));
-    deployed(&api, &both).await;
+    deploy_ok(&api, &both).await;
     testkit::until_async("a problem", async || {
         api.host("h1")
             .await

@@ -1,5 +1,5 @@
-//! The server as a whole, in this process, on ports that the kernel chooses: agents on bare sockets on one side, the
-//! API on the other. One file for each thing that an operator relies on; `world` starts the server.
+//! Integration tests of the whole server, in process on ephemeral ports, with agents on raw sockets and the HTTP API.
+//! There is one file per feature; `world` starts the server.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

@@ -1,14 +1,14 @@
-//! `/metrics`: who may read it, what it counts, and that alerts and dashboard ask for nothing that it does not have.
+//! `/metrics`: access control, metric values, and that the alerts and dashboard use only existing metrics.
 
 use std::collections::BTreeSet;
 
 use control_plane::RawConfig;
 use opamp_proto::wire::AgentToServer;
 use testkit::raw::Connection;
-use testkit::{Fate, Machine, until_async};
+use testkit::{ImageBehavior, Machine, until_async};
 
-use crate::hosts::{Api, deployed};
-use crate::world::{World, agent_when, full, heartbeat, settings};
+use crate::hosts::{Api, deploy_ok};
+use crate::world::{World, agent_when, full_report, heartbeat, settings};
 
 async fn page(world: &World, token: Option<&str>) -> (u16, String) {
     let request = reqwest::Client::new().get(format!("{}/metrics", world.url()));
@@ -20,28 +20,28 @@ async fn page(world: &World, token: Option<&str>) -> (u16, String) {
     (response.status().as_u16(), response.text().await.unwrap())
 }
 
-/// The value of a line of the page.
+/// Returns the value of a series in the scraped page.
 fn value(page: &str, series: &str) -> f64 {
     let line = page.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
     line.unwrap_or_else(|| panic!("{series} is not in {page}")).parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_page_counts_what_happens() {
+async fn metrics_reflect_agent_and_login_activity() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
     let admin = world.admin().await;
     let mut agent = world.websocket().await;
-    agent.ask(&full(1)).await;
-    agent.ask(&heartbeat(1, 1)).await;
-    let zeros = AgentToServer { instance_uid: vec![0; 16].into(), ..full(1) };
-    assert!(agent.ask(&zeros).await.error_response.is_some());
-    let stranger = [("authorization", "Bearer nobody")];
+    agent.round_trip(&full_report(1)).await;
+    agent.round_trip(&heartbeat(1, 1)).await;
+    let zeros = AgentToServer { instance_uid: vec![0; 16].into(), ..full_report(1) };
+    assert!(agent.round_trip(&zeros).await.error_response.is_some());
+    let invalid_auth = [("authorization", "Bearer nobody")];
     let mut refused = Connection::to(world.opamp).await;
-    assert_eq!(refused.exchange(&stranger, &full(2)).await.status, 401);
+    assert_eq!(refused.exchange(&invalid_auth, &full_report(2)).await.status, 401);
     agent_when(&admin, 1, "the agent", |agent| agent.summary.state == "connected").await;
     let login = api::session::Login { username: "admin".into(), password: "wrong".into(), want_token: true };
-    assert!(world.stranger().login(&login).await.is_err());
+    assert!(world.anonymous_client().login(&login).await.is_err());
 
     let (status, page) = page(&world, None).await;
     assert_eq!(status, 200, "{page}");
@@ -78,11 +78,11 @@ async fn the_page_counts_what_happens() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hosts_services_and_deployments_are_counted_as_they_are_now() {
+async fn metrics_track_hosts_services_and_deployments() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
-    let api = Api::of(&world).await;
-    let shows = async |expected: &[(&str, f64)]| {
+    let api = Api::admin(&world).await;
+    let expect_metrics = async |expected: &[(&str, f64)]| {
         let mut last = String::new();
         until_async(&format!("{expected:?}"), async || {
             last = page(&world, None).await.1;
@@ -90,11 +90,12 @@ async fn hosts_services_and_deployments_are_counted_as_they_are_now() {
         })
         .await;
     };
-    shows(&[("muster_hosts{state=\"online\"}", 0.0), ("muster_services{state=\"working\"}", 0.0)]).await;
+    expect_metrics(&[("muster_hosts{state=\"online\"}", 0.0), ("muster_services{state=\"working\"}", 0.0)])
+        .await;
     let (_, _, host) = api.live_host("h1").await;
     api.join(&Machine::named("h2")).await;
-    deployed(&api, "services: {web: {image: 'web:1', deploy: {replicas: 2}}, off: {image: 'o:1', deploy: {replicas: 0}}}").await;
-    shows(&[
+    deploy_ok(&api, "services: {web: {image: 'web:1', deploy: {replicas: 2}}, off: {image: 'o:1', deploy: {replicas: 0}}}").await;
+    expect_metrics(&[
         ("muster_hosts{state=\"online\"}", 1.0),
         ("muster_hosts{state=\"joining\"}", 1.0),
         ("muster_services{state=\"working\"}", 1.0),
@@ -106,21 +107,25 @@ async fn hosts_services_and_deployments_are_counted_as_they_are_now() {
         ("muster_hosts_adopting", 0.0),
     ])
     .await;
-    // One that cannot work goes back, and is counted as that.
-    host.seen.lock().unwrap().fates.insert("docker.io/library/bad:1".to_owned(), Fate::NoImage);
+    // A failing deployment is rolled back and counted as such.
+    host.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/bad:1".to_owned(), ImageBehavior::NoImage);
     let bad = "services: {web: {image: 'bad:1', deploy: {replicas: 2}}, off: {image: 'o:1', deploy: {replicas: 0}}}";
     let (_, body) = api.deploy(bad).await;
     assert_eq!(api.outcome(&body["id"]).await.state, "rolled back");
-    shows(&[
+    expect_metrics(&[
         ("muster_deployments_total{outcome=\"done\"}", 1.0),
         ("muster_deployments_total{outcome=\"rolled_back\"}", 1.0),
         ("muster_services{state=\"working\"}", 1.0),
     ])
     .await;
-    // Of a host that is not there nobody knows what runs.
+    // The replica state of an offline host is unknown.
     let (status, body) = api.call("PATCH", "/hosts/h1", Some(serde_json::json!({ "adopting": true }))).await;
     assert_eq!(status, 200, "{body}");
-    shows(&[("muster_hosts_adopting", 1.0)]).await;
+    expect_metrics(&[("muster_hosts_adopting", 1.0)]).await;
     world.stop().await;
     let world = World::with(RawConfig { public_metrics: true, ..settings(dir.path()) }).await;
     let page = page(&world, None).await.1;
@@ -136,7 +141,7 @@ async fn hosts_services_and_deployments_are_counted_as_they_are_now() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_page_needs_a_token_of_any_role_unless_it_is_public() {
+async fn metrics_require_a_token_of_any_role_unless_public() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let login = api::session::Login {
@@ -144,33 +149,33 @@ async fn the_page_needs_a_token_of_any_role_unless_it_is_public() {
         password: world.first.admin_password.clone().unwrap(),
         want_token: true,
     };
-    let token = world.stranger().login(&login).await.unwrap().token.unwrap();
+    let token = world.anonymous_client().login(&login).await.unwrap().token.unwrap();
     assert_eq!(page(&world, None).await.0, 401);
     assert_eq!(page(&world, Some("mss_nobody")).await.0, 401);
     assert_eq!(page(&world, Some(&token)).await.0, 200);
     world.stop().await;
 }
 
-/// Everything in a text that looks like the name of one of our figures.
-fn names(text: &str) -> BTreeSet<String> {
+/// Extracts everything in `text` that looks like a Muster metric name.
+fn metric_names(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
-    let ours = words.filter(|word| word.starts_with("muster_") || word.starts_with("process_"));
-    ours.map(str::to_owned).collect()
+    let metrics = words.filter(|word| word.starts_with("muster_") || word.starts_with("process_"));
+    metrics.map(str::to_owned).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn alerts_and_dashboard_name_only_figures_that_exist() {
+async fn alerts_and_dashboard_use_only_existing_metrics() {
     let dir = tempfile::tempdir().unwrap();
     let config = RawConfig { public_metrics: true, insecure_http: false, ..settings(dir.path()) };
     let world = World::with(config).await;
     let client = reqwest::Client::builder().tls_danger_accept_invalid_certs(true).build().unwrap();
     let response = client.get(format!("https://{}/metrics", world.console)).send().await.unwrap();
-    let there = names(&response.text().await.unwrap());
-    assert!(there.contains("muster_certificate_end_seconds"));
+    let exported = metric_names(&response.text().await.unwrap());
+    assert!(exported.contains("muster_certificate_end_seconds"));
     for file in ["alerts.yaml", "dashboard.json"] {
         let path = format!("{}/../../docs/operations/{file}", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(path).unwrap();
-        let missing: Vec<_> = names(&text).difference(&there).cloned().collect();
+        let missing: Vec<_> = metric_names(&text).difference(&exported).cloned().collect();
         assert!(missing.is_empty(), "{file} names {missing:?}");
     }
     world.stop().await;

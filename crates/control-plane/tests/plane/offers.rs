@@ -1,4 +1,4 @@
-//! Support for tests of packages and connection settings: an operator, and agents that poll when the test says so.
+//! Test support for packages and connection settings: operator helpers and manually polled agents.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use testkit::Operator;
 use testkit::raw::Connection;
 
-use crate::world::{World, attribute, bearer, full};
+use crate::world::{World, attribute, bearer, full_report};
 
 /// An agent over HTTP that sends its whole state with each poll.
 pub(crate) struct Poller {
@@ -18,7 +18,7 @@ pub(crate) struct Poller {
 
 impl Poller {
     pub(crate) fn new(world: &World, number: u8, arch: &str, bits: &[Bit]) -> Self {
-        let mut state = full(number);
+        let mut state = full_report(number);
         state.capabilities |= bits.iter().map(|bit| *bit as u64).sum::<u64>();
         let platform = [attribute("os.type", "linux"), attribute("host.arch", arch)];
         state.agent_description.as_mut().unwrap().non_identifying_attributes.extend(platform);
@@ -39,13 +39,13 @@ impl Poller {
 pub(crate) async fn assign(operator: &Operator, resource: &str, revision: u32, percent: u32) -> String {
     let new = json!({ "config": resource, "revision": revision, "selector": "", "batch_percent": percent,
         "strategy": { "soak_seconds": 0 } });
-    format!("/assignments/{}", operator.done("POST", "/assignments", new).await["id"].as_str().unwrap())
+    format!("/assignments/{}", operator.call_ok("POST", "/assignments", new).await["id"].as_str().unwrap())
 }
 
 pub(crate) async fn set_revision(operator: &Operator, assignment: &str, revision: u32) {
-    operator.done("POST", &format!("{assignment}/revision"), json!({ "revision": revision })).await;
+    operator.call_ok("POST", &format!("{assignment}/revision"), json!({ "revision": revision })).await;
 }
 
 pub(crate) async fn until_state(operator: &Operator, assignment: &str, state: &str) -> Value {
-    operator.when(state, assignment, |one| one["state"] == state).await
+    operator.poll_until(state, assignment, |one| one["state"] == state).await
 }

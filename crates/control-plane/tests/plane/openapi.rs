@@ -3,33 +3,33 @@
 use control_plane::openapi_document as document;
 use server_base::http::{openapi::operations, preconditions::VERSIONED};
 
-/// Where the copy is, and how it is made anew.
-const COPY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/api/openapi.json");
-const WRITE: &str = "MUSTER_WRITE_OPENAPI";
+/// Path of the checked-in copy. Setting the variable below regenerates it.
+const DOCS_COPY_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/api/openapi.json");
+const REGENERATE_ENV: &str = "MUSTER_WRITE_OPENAPI";
 
 #[test]
-fn the_copy_in_the_documentation_is_what_the_router_serves() {
-    let made = document().to_pretty_json().unwrap() + "\n";
-    if std::env::var_os(WRITE).is_some() {
-        std::fs::write(COPY, &made).unwrap();
+fn docs_copy_matches_the_served_document() {
+    let generated = document().to_pretty_json().unwrap() + "\n";
+    if std::env::var_os(REGENERATE_ENV).is_some() {
+        std::fs::write(DOCS_COPY_PATH, &generated).unwrap();
     }
-    let copy = std::fs::read_to_string(COPY).unwrap_or_default();
-    assert!(copy == made, "docs/api/openapi.json is stale, run `npm run api` in console/");
+    let copy = std::fs::read_to_string(DOCS_COPY_PATH).unwrap_or_default();
+    assert!(copy == generated, "docs/api/openapi.json is stale, run `npm run api` in console/");
 }
 
 #[test]
-fn every_operation_that_compares_versions_is_there() {
-    let mut left: std::collections::BTreeSet<_> = VERSIONED.into();
+fn every_versioned_operation_exists() {
+    let mut missing: std::collections::BTreeSet<_> = VERSIONED.into();
     for mut item in document().paths.paths.into_values() {
         for (_, operation) in operations(&mut item) {
-            left.remove(operation.operation_id.as_deref().unwrap());
+            missing.remove(operation.operation_id.as_deref().unwrap());
         }
     }
-    assert!(left.is_empty(), "{left:?}");
+    assert!(missing.is_empty(), "{missing:?}");
 }
 
 #[test]
-fn every_operation_has_a_name_of_its_own_a_tag_and_a_summary() {
+fn every_operation_has_a_unique_id_a_tag_and_a_summary() {
     let mut names = std::collections::BTreeSet::new();
     for (path, mut item) in document().paths.paths {
         for (_, operation) in operations(&mut item) {

@@ -7,7 +7,7 @@ use opamp_proto::hash::sha256;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, PackageStatusEnum as Status, PackagesAvailable};
 use serde_json::{Value, json};
 use testkit::raw::{Connection, Response};
-use testkit::{Operator, found, until};
+use testkit::{Operator, until, until_some};
 
 use crate::archive::{backup, restore};
 use crate::fleet;
@@ -26,7 +26,7 @@ impl Server {
     async fn start(dir: &Path) -> Self {
         let world = World::start(dir).await;
         let session = world.session("admin", world.first.admin_password.as_ref().unwrap()).await;
-        Self { operator: fleet::first(&world).await, authorization: bearer(&session), world }
+        Self { operator: fleet::first_admin(&world).await, authorization: bearer(&session), world }
     }
 
     async fn upload(&self, name: &str, version: &str, content: &[u8]) -> u16 {
@@ -47,7 +47,8 @@ async fn report(agent: &mut Poller, offer: &PackagesAvailable, status: Status) {
     statuses.packages.retain(|name, _| offer.packages.contains_key(name));
     for (name, package) in &offer.packages {
         let entry = statuses.packages.entry(name.clone()).or_default();
-        (entry.server_offered_hash, entry.status) = (package.hash.clone(), status.into());
+        entry.server_offered_hash = package.hash.clone();
+        entry.status = status.into();
         match status {
             Status::Installed => entry.agent_has_hash = package.hash.clone(),
             _ => entry.error_message = "disk full".into(),
@@ -56,10 +57,10 @@ async fn report(agent: &mut Poller, offer: &PackagesAvailable, status: Status) {
     assert_eq!(agent.poll().await.packages_available, None);
 }
 
-async fn download(world: &World, file: &wire::DownloadableFile, more: &[(&str, &str)]) -> Response {
+async fn download(world: &World, file: &wire::DownloadableFile, extra_headers: &[(&str, &str)]) -> Response {
     let path = file.download_url.strip_prefix(&format!("http://{}", world.opamp)).unwrap();
     let offered = file.headers.iter().flat_map(|set| &set.headers).map(|one| (&*one.key, &*one.value));
-    let headers: Vec<_> = offered.chain(more.iter().copied()).collect();
+    let headers: Vec<_> = offered.chain(extra_headers.iter().copied()).collect();
     Connection::to(world.opamp).await.request(&format!("GET {path}"), &headers, b"").await
 }
 
@@ -97,7 +98,7 @@ async fn dl_25_dl_26_a_download_needs_the_offered_header_and_supports_ranges() {
     assert_eq!(download(world, &bare, &[]).await.status, 401);
     assert_eq!(download(world, &bare, &[("authorization", &world.bearer())]).await.status, 401);
     assert_eq!(operator.call("DELETE", "/packages/a", Value::Null).await.0, 409);
-    operator.done("DELETE", &assignment, Value::Null).await;
+    operator.call_ok("DELETE", &assignment, Value::Null).await;
     assert_eq!(download(world, &file, &[]).await.status, 401);
     server.world.stop().await;
 }
@@ -136,13 +137,13 @@ async fn a_bad_upload_stores_nothing_and_deletion_keeps_shared_files() {
     until("the temporary file", || files(dir.path(), "uploads") == 1).await;
     drop(interrupted);
     until("its removal", || files(dir.path(), "uploads") == 0).await;
-    assert_eq!(server.operator.done("GET", "/configs", Value::Null).await["total"], 0);
+    assert_eq!(server.operator.call_ok("GET", "/configs", Value::Null).await["total"], 0);
     assert_eq!(server.operator.call("DELETE", "/configs/package%2Fa", Value::Null).await.0, 404);
-    for (version, left) in [(1, 1), (2, 0)] {
-        server.operator.done("DELETE", &format!("/packages/a/versions/{version}"), Value::Null).await;
-        assert_eq!(files(dir.path(), "sha256"), left);
+    for (version, remaining) in [(1, 1), (2, 0)] {
+        server.operator.call_ok("DELETE", &format!("/packages/a/versions/{version}"), Value::Null).await;
+        assert_eq!(files(dir.path(), "sha256"), remaining);
     }
-    assert_eq!(server.operator.done("GET", "/packages", Value::Null).await["items"], json!([]));
+    assert_eq!(server.operator.call_ok("GET", "/packages", Value::Null).await["items"], json!([]));
     server.world.stop().await;
 }
 
@@ -160,13 +161,15 @@ async fn a_package_rollout_skips_other_platforms_pauses_on_failure_and_can_be_re
     for arch in builds {
         server.upload("a", &format!("1?platform=linux/{arch}"), arch.as_bytes()).await;
     }
-    let preview =
-        operator.done("POST", "/assignments/preview", json!({ "config": "package/a", "selector": "" })).await;
+    let preview = operator
+        .call_ok("POST", "/assignments/preview", json!({ "config": "package/a", "selector": "" }))
+        .await;
     assert_eq!([&preview["gets"], &preview["incapable"]], [2, 1]);
     let assignment = assign(operator, "package/a", 1, 50).await;
     let listed = format!("{assignment}/agents");
-    let page =
-        operator.when("the first batch", &format!("{listed}?state=offered"), |page| page["total"] == 1).await;
+    let page = operator
+        .poll_until("the first batch", &format!("{listed}?state=offered"), |page| page["total"] == 1)
+        .await;
     let first = usize::from(page["items"][0]["name"] == "agent-2");
     let offered = offer(&mut agents[first]).await;
     assert_eq!(
@@ -180,13 +183,14 @@ async fn a_package_rollout_skips_other_platforms_pauses_on_failure_and_can_be_re
     set_revision(operator, &assignment, 1).await;
     assert_eq!(offer(&mut agents[first]).await, offered);
     report(&mut agents[first], &offered, Status::Installed).await;
-    let offered = found("the second batch", async || agents[1 - first].poll().await.packages_available).await;
+    let offered =
+        until_some("the second batch", async || agents[1 - first].poll().await.packages_available).await;
     report(&mut agents[1 - first], &offered, Status::Installed).await;
     let progress = &until_state(operator, &assignment, "done").await["progress"];
     assert_eq!([&progress["applied"], &progress["eligible"], &progress["incapable"]], [2, 2, 1]);
     assert_eq!(agents[2].poll().await.packages_available, None);
     assert_eq!(
-        operator.done("GET", &listed, Value::Null).await["items"][2]["error"],
+        operator.call_ok("GET", &listed, Value::Null).await["items"][2]["error"],
         "no build for linux/s390x"
     );
     server.world.stop().await;
@@ -217,14 +221,14 @@ async fn hash_11_pkg_13_an_installed_package_stays_in_the_offer_until_it_is_clea
     set_revision(operator, &a, 2).await;
     let b = assign(operator, "package/b", 1, 100).await;
     expect(&["a1", "b1"]).await;
-    operator.done("DELETE", &a, Value::Null).await;
+    operator.call_ok("DELETE", &a, Value::Null).await;
     set_revision(operator, &b, 2).await;
     expect(&["a1", "b2"]).await;
     for assignment in [assign(operator, "package/a", 1, 100).await, b] {
-        operator.done("DELETE", &format!("{assignment}?clear=true"), Value::Null).await;
+        operator.call_ok("DELETE", &format!("{assignment}?clear=true"), Value::Null).await;
     }
     expect(&[]).await;
-    operator.when("the end of clearing", "/assignments", |page| page["total"] == 0).await;
+    operator.poll_until("the end of clearing", "/assignments", |page| page["total"] == 0).await;
     server.world.stop().await;
 }
 
@@ -254,7 +258,7 @@ async fn a_restored_server_serves_its_packages_and_repeats_an_interrupted_offer(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_package_that_harms_its_agent_is_rolled_back_to_the_installed_version() {
+async fn package_that_makes_its_agent_unhealthy_is_rolled_back() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
     let Server { world, operator, .. } = &server;
@@ -264,14 +268,14 @@ async fn a_package_that_harms_its_agent_is_rolled_back_to_the_installed_version(
     let former = assign(operator, "package/a", 1, 100).await;
     let mut agent = Poller::new(world, 1, "amd64", &BITS);
     let install = async |agent: &mut Poller| {
-        let offer = found("an offer", async || agent.poll().await.packages_available).await;
+        let offer = until_some("an offer", async || agent.poll().await.packages_available).await;
         report(agent, &offer, Status::Installed).await;
         offer.packages["a"].version.clone()
     };
     assert_eq!(install(&mut agent).await, "1");
-    operator.done("DELETE", &former, Value::Null).await;
+    operator.call_ok("DELETE", &former, Value::Null).await;
     let new = json!({ "config": "package/a", "selector": "", "strategy": { "on_failure": "rollback" } });
-    operator.done("POST", "/assignments", new).await;
+    operator.call_ok("POST", "/assignments", new).await;
     assert_eq!(install(&mut agent).await, "2");
     crate::rollout_gates::set_health(&mut agent, false).await;
     assert_eq!(install(&mut agent).await, "1");

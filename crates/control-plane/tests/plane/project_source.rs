@@ -3,9 +3,9 @@
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use testkit::{Fate, Operator};
+use testkit::{ImageBehavior, Operator};
 
-use crate::hosts::{Api, Living, deployed};
+use crate::hosts::{Api, RunningHost, deploy_ok};
 use crate::world::{PASSWORD, World};
 
 const SHOP: &str = "# comment-in-the-file
@@ -29,20 +29,20 @@ async fn deploy_shop(world: &World, api: &Api<'_>) -> (Value, String) {
         "variables": { "TAG": "1", "KEY": "key-value", "TOKEN": "token-value" },
         "uploads": { "./site": { "chunks": [blob], "files": 1, "size_bytes": 7 } },
     });
-    let id = ends(api, "/projects/shop/deployments", Some(request.clone()), "done").await;
+    let id = post_and_expect_state(api, "/projects/shop/deployments", Some(request.clone()), "done").await;
     (request, id)
 }
 
-async fn ends(api: &Api<'_>, path: &str, body: Option<Value>, state: &str) -> String {
-    let (status, begun) = api.call("POST", path, body).await;
-    assert_eq!(status, StatusCode::CREATED, "{path}: {begun}");
-    let over = api.outcome(&begun["id"]).await;
-    assert_eq!(over.state, state, "{over:?}");
-    over.id
+async fn post_and_expect_state(api: &Api<'_>, path: &str, body: Option<Value>, state: &str) -> String {
+    let (status, started) = api.call("POST", path, body).await;
+    assert_eq!(status, StatusCode::CREATED, "{path}: {started}");
+    let finished = api.outcome(&started["id"]).await;
+    assert_eq!(finished.state, state, "{finished:?}");
+    finished.id
 }
 
-fn level(host: &Living) -> Vec<String> {
-    let seen = host.seen.lock().unwrap();
+fn level(host: &RunningHost) -> Vec<String> {
+    let seen = host.observed.lock().unwrap();
     seen.last().replicas.iter().filter_map(|it| Some(it.env.get("LEVEL")?.expose().to_owned())).collect()
 }
 
@@ -50,7 +50,7 @@ fn level(host: &Living) -> Vec<String> {
 async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, host) = api.live_host("h1").await;
     let (mut request, first) = deploy_shop(&world, &api).await;
 
@@ -63,7 +63,7 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
         "{plan}"
     );
     assert_eq!(api.call("GET", "/projects/shop/variables", None).await.1["items"], json!([]));
-    ends(&api, "/projects/shop/deployments", change, "done").await;
+    post_and_expect_state(&api, "/projects/shop/deployments", change, "done").await;
     assert_eq!(level(&host), ["debug-value"]);
 
     request["variables"]["LEVEL"] = json!("stale");
@@ -71,17 +71,20 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
     assert!(plan["warnings"].to_string().contains("project variable LEVEL overrides"), "{plan}");
     assert_eq!(api.call("POST", "/projects/shop/deployments", Some(request)).await.0, StatusCode::NO_CONTENT);
 
-    let (_, now) = api.call("GET", "/projects/shop/source", None).await;
-    assert_eq!(now["variables"], json!({ "KEY": "key-value", "LEVEL": "debug-value", "TAG": "1" }));
-    assert_eq!(now["omitted"], json!(["secret variable TOKEN", "upload ./site"]));
-    let (_, then) = api.call("GET", &format!("/projects/shop/source?deployment={first}"), None).await;
-    assert_eq!((&then["files"][0]["text"], &then["variables"]["LEVEL"]), (&json!(SHOP), &Value::Null));
+    let (_, current) = api.call("GET", "/projects/shop/source", None).await;
+    assert_eq!(current["variables"], json!({ "KEY": "key-value", "LEVEL": "debug-value", "TAG": "1" }));
+    assert_eq!(current["omitted"], json!(["secret variable TOKEN", "upload ./site"]));
+    let (_, previous) = api.call("GET", &format!("/projects/shop/source?deployment={first}"), None).await;
+    assert_eq!(
+        (&previous["files"][0]["text"], &previous["variables"]["LEVEL"]),
+        (&json!(SHOP), &Value::Null)
+    );
     let (status, _) = api.call("GET", "/projects/shop/source?deployment=99", None).await;
     assert_eq!(status, StatusCode::NOT_FOUND);
 
     world.user(&world.admin().await, "vera", "viewer").await;
     let viewer = Operator::log_in(world.console, "vera", PASSWORD).await;
-    let listed = viewer.done("GET", "/projects/shop/variables", Value::Null).await;
+    let listed = viewer.call_ok("GET", "/projects/shop/variables", Value::Null).await;
     assert_eq!((&listed["items"][0]["name"], &listed["items"][0]["value"]), (&json!("LEVEL"), &Value::Null));
     let audit = api.call("GET", "/audit", None).await.1.to_string();
     assert!(audit.contains("project.set-variables") && audit.contains("project.export"), "{audit}");
@@ -100,12 +103,16 @@ async fn a_redeployment_changes_one_variable_and_nothing_is_stored_as_plain_text
 async fn a_redeployment_skips_files_that_were_rolled_back_and_gets_no_new_host_access() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, host) = api.live_host("h1").await;
-    host.seen.lock().unwrap().fates.insert("docker.io/library/web:2".to_owned(), Fate::NoImage);
+    host.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/web:2".to_owned(), ImageBehavior::NoImage);
     let (mut request, _) = deploy_shop(&world, &api).await;
     request["variables"]["TAG"] = json!("2");
-    ends(&api, "/projects/shop/deployments", Some(request), "rolled back").await;
+    post_and_expect_state(&api, "/projects/shop/deployments", Some(request), "rolled back").await;
     let (status, _) = api.call("POST", "/projects/shop/deployments", Some(json!({ "redeploy": {} }))).await;
     assert_eq!(status, StatusCode::NO_CONTENT);
 
@@ -132,28 +139,28 @@ async fn restart_stop_and_start_keep_the_volume_and_the_replica_count() {
 volumes: {data: {}}";
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, _, host) = api.live_host("h1").await;
-    deployed(&api, APP).await;
-    let volumes = || host.seen.lock().unwrap().last().volumes.clone();
+    deploy_ok(&api, APP).await;
+    let volumes = || host.observed.lock().unwrap().last().volumes.clone();
     let (before, old) = (volumes(), api.service("db").await.replicas);
 
-    ends(&api, "/services/shop/db/restart", None, "done").await;
+    post_and_expect_state(&api, "/services/shop/db/restart", None, "done").await;
     let new = api.service("db").await.replicas;
     assert!(new.len() == 2 && new.iter().all(|it| old.iter().all(|old| old.id != it.id)), "{new:?}");
     assert_eq!(api.call("POST", "/services/shop/db/start", None).await.0, StatusCode::NO_CONTENT);
     for (name, count) in [("db", 2), ("agent", 1)] {
         let path = |verb| format!("/services/shop/{name}/{verb}");
-        ends(&api, &path("stop"), None, "done").await;
+        post_and_expect_state(&api, &path("stop"), None, "done").await;
         assert_eq!(api.service(name).await.state, "stopped");
         assert_eq!(api.call("POST", &path("stop"), None).await.0, StatusCode::NO_CONTENT);
         assert_eq!(api.call("POST", &path("restart"), None).await.0, StatusCode::CONFLICT);
-        ends(&api, &path("start"), None, "done").await;
+        post_and_expect_state(&api, &path("start"), None, "done").await;
         assert_eq!(api.service(name).await.ready, count);
     }
     assert_eq!(api.deploy(APP).await.0, StatusCode::NO_CONTENT, "the services are as the files say");
-    ends(&api, "/services/shop/db/stop", None, "done").await;
-    deployed(&api, APP).await;
+    post_and_expect_state(&api, "/services/shop/db/stop", None, "done").await;
+    deploy_ok(&api, APP).await;
     assert_eq!((api.service("db").await.ready, volumes()), (2, before));
     world.stop().await;
 }

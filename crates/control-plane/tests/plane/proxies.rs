@@ -1,11 +1,11 @@
-//! Behind a reverse proxy, and in front of someone who pretends to be one.
+//! Forwarded headers and the PROXY protocol, from trusted and untrusted peers.
 
 use control_plane::RawConfig;
 use reqwest::StatusCode;
 use serde_json::json;
 use testkit::raw::Connection;
 
-use crate::world::{World, agent_when, full, settings};
+use crate::world::{World, agent_when, full_report, settings};
 
 const FORWARDED: [(&str, &str); 2] = [("x-forwarded-for", "203.0.113.9"), ("x-forwarded-proto", "https")];
 
@@ -13,7 +13,7 @@ async fn address_of_agent(world: &World) -> String {
     let authorization = world.bearer();
     let headers = [&[("authorization", authorization.as_str())], &FORWARDED[..]].concat();
     let mut http = Connection::to(world.opamp).await;
-    http.exchange(&headers, &full(1)).await;
+    http.exchange(&headers, &full_report(1)).await;
     let admin = world.admin().await;
     agent_when(&admin, 1, "the agent", |_| true).await.summary.peer_address.unwrap()
 }
@@ -24,18 +24,18 @@ async fn cookie(world: &World) -> String {
     for (name, value) in FORWARDED {
         request = request.header(name, value);
     }
-    let answer = request.send().await.unwrap();
-    assert_eq!(answer.status(), StatusCode::OK);
-    answer.headers()["set-cookie"].to_str().unwrap().to_owned()
+    let response = request.send().await.unwrap();
+    assert_eq!(response.status(), StatusCode::OK);
+    response.headers()["set-cookie"].to_str().unwrap().to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn forwarded_headers_of_a_stranger_are_ignored() {
+async fn forwarded_headers_from_an_untrusted_peer_are_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     assert!(address_of_agent(&world).await.starts_with("127.0.0.1:"));
     assert!(!cookie(&world).await.contains("Secure"));
-    // Nor can a stranger have a budget of attempts for each address that it invents.
+    // An untrusted peer cannot get a fresh login budget by spoofing addresses either.
     let mut last = StatusCode::OK;
     // The address budget refills while the test runs. The account's budget of 30 is never reached.
     for number in 0..25 {
@@ -52,7 +52,7 @@ async fn forwarded_headers_of_a_stranger_are_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn forwarded_headers_of_a_trusted_proxy_are_believed() {
+async fn forwarded_headers_from_a_trusted_proxy_are_honoured() {
     let dir = tempfile::tempdir().unwrap();
     let raw = RawConfig { trusted_proxies: vec!["127.0.0.0/8".to_owned()], ..settings(dir.path()) };
     let world = World::with(raw).await;
@@ -75,7 +75,7 @@ async fn the_proxy_protocol_names_the_client_on_both_ports_only_from_a_trusted_p
     // The client's own forwarded headers pass through such a proxy, and do not count.
     let authorization = world.bearer();
     let headers = [&[("authorization", authorization.as_str())], &FORWARDED[..]].concat();
-    through_load_balancer(world.opamp).await.exchange(&headers, &full(1)).await;
+    through_load_balancer(world.opamp).await.exchange(&headers, &full_report(1)).await;
     let admin = world.admin().await;
     let agent = agent_when(&admin, 1, "the agent", |_| true).await;
     assert_eq!(agent.summary.peer_address.unwrap(), "198.51.100.4:7");

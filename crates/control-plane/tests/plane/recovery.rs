@@ -8,37 +8,42 @@ use host_proto::{ToAgent, ToServer};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use testkit::{Machine, Opening, SimHost, found, until_async};
+use testkit::{HelloOptions, Machine, SimHost, until_async, until_some};
 
-use crate::hosts::{Api, deployed, opened};
+use crate::hosts::{Api, deploy_ok, start_host_with};
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_service_that_waits_for_the_server_runs_only_where_the_agent_honours_that() {
+async fn wait_for_server_service_runs_only_on_agents_that_support_it() {
     const SERVICE: &str =
         "services: {cron: {image: cron, x-muster: {singleton: true, wait_for_server: true}}}";
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _outdated = api.live_host("h1").await;
-    let (_, refusal) = api.deploy(SERVICE).await;
-    assert!(refusal.to_string().contains("too old for this service"), "{refusal}");
+    let (_, error) = api.deploy(SERVICE).await;
+    assert!(error.to_string().contains("too old for this service"), "{error}");
     let machine = Machine::named("h2");
     let facts = Some(Facts { wait_for_server: true, ..machine.facts() });
-    let host =
-        opened(&world, &api.join(&machine).await, &machine, Opening { facts, ..Opening::default() }).await;
-    deployed(&api, SERVICE).await;
-    assert!(host.seen.lock().unwrap().last().replicas[0].wait_for_server);
+    let host = start_host_with(
+        &world,
+        &api.join(&machine).await,
+        &machine,
+        HelloOptions { facts, ..HelloOptions::default() },
+    )
+    .await;
+    deploy_ok(&api, SERVICE).await;
+    assert!(host.observed.lock().unwrap().last().replicas[0].wait_for_server);
     world.stop().await;
 }
 
-fn opening(features: &[&str]) -> Opening {
-    Opening { features: features.iter().map(|it| (*it).to_owned()).collect(), ..Opening::default() }
+fn opening(features: &[&str]) -> HelloOptions {
+    HelloOptions { features: features.iter().map(|it| (*it).to_owned()).collect(), ..HelloOptions::default() }
 }
 
 async fn until_backup(api: &Api<'_>, id: &str, state: &str) -> Value {
     let backup = async || Some(api.call("GET", &format!("/backups/{id}"), None).await.1);
-    found(state, async || backup().await.filter(|it| it["state"] == state)).await
+    until_some(state, async || backup().await.filter(|it| it["state"] == state)).await
 }
 
 /// Deploys a volume on h1, backs it up on the server and returns the backup's ID. An outdated agent sends one request.
@@ -53,17 +58,17 @@ async fn back_up(world: &World, api: &Api<'_>, xattrs: bool) -> String {
             let frame = host.next().await.unwrap();
             match frame.body {
                 ToAgent::Job(job) => break job,
-                _ => host.obey(frame).await,
+                _ => host.handle(frame).await,
             }
         };
         upload_done.await.unwrap();
         let digest = Some(format!("sha256:{}", hex::encode(Sha256::digest("archive"))));
         let outcome = Outcome { digest, xattrs, ..Outcome::default() };
-        host.say(ToServer::JobResult(TaskResult { id: job.id, log_size: 0, outcome })).await;
-        host.live().await
+        host.send(ToServer::JobResult(TaskResult { id: job.id, log_size: 0, outcome })).await;
+        host.run().await
     });
     until_async("the host", async || api.host("h1").await.in_sync).await;
-    deployed(api, "services: {db: {image: db, volumes: ['db.data:/data']}}\nvolumes: {db.data: {}}").await;
+    deploy_ok(api, "services: {db: {image: db, volumes: ['db.data:/data']}}\nvolumes: {db.data: {}}").await;
     let (_, backup) =
         api.call("POST", "/backups", Some(json!({ "project": "shop", "volume": "db.data" }))).await;
     let id = backup["id"].as_str().unwrap();
@@ -93,26 +98,26 @@ async fn back_up(world: &World, api: &Api<'_>, xattrs: bool) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_backup_without_extended_attributes_is_restored_by_an_agent_that_would_drop_them() {
+async fn agent_without_xattr_support_restores_only_backups_without_xattrs() {
     for xattrs in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let world = World::start(dir.path()).await;
-        let api = Api::of(&world).await;
+        let api = Api::admin(&world).await;
         let (id, outdated) = (back_up(&world, &api, xattrs).await, Machine::named("h2"));
-        let _host = opened(&world, &api.join(&outdated).await, &outdated, opening(&[JOBS])).await;
+        let _host = start_host_with(&world, &api.join(&outdated).await, &outdated, opening(&[JOBS])).await;
         let restore = json!({ "backups": [id], "host": "h2", "dry_run": true });
-        let (status, answer) = api.call("POST", "/restores", Some(restore)).await;
-        assert_eq!(answer.to_string().contains("extended attributes"), xattrs, "{answer}");
+        let (status, response) = api.call("POST", "/restores", Some(restore)).await;
+        assert_eq!(response.to_string().contains("extended attributes"), xattrs, "{response}");
         assert_eq!(status, if xattrs { StatusCode::CONFLICT } else { StatusCode::CREATED });
         world.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_scan_lists_an_unknown_backup_file_and_follows_a_known_one_that_goes_and_returns() {
+async fn scan_imports_unknown_backups_and_tracks_missing_ones() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, admin) = (Api::of(&world).await, world.admin().await);
+    let (api, admin) = (Api::admin(&world).await, world.admin().await);
     let id = back_up(&world, &api, false).await;
     let known = admin.backup(&id).await.unwrap();
     let other = known.location.replace(&id, "bak_1");
@@ -132,41 +137,41 @@ async fn a_scan_lists_an_unknown_backup_file_and_follows_a_known_one_that_goes_a
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_invalid_token_is_called_a_duplicate_only_while_its_host_is_connected() {
+async fn invalid_token_is_reported_as_duplicate_only_while_its_host_is_connected() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (_, joined, host) = api.live_host("h1").await;
     let is_duplicate = async || {
         let request = reqwest::Client::new().get(format!("{}{CONNECT_PATH}", world.url()));
-        let answer = request
+        let response = request
             .bearer_auth("expired")
             .header(HOST_ID_HEADER, joined.host_id.as_str())
             .send()
             .await
             .unwrap();
-        assert_eq!(answer.status(), StatusCode::UNAUTHORIZED);
-        answer.text().await.unwrap().contains("duplicate_host")
+        assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
+        response.text().await.unwrap().contains("duplicate_host")
     };
     assert!(is_duplicate().await);
     let (_, mesh) = api.call("GET", "/mesh", None).await;
     assert!(mesh["hosts"][0]["problems"].to_string().contains("a clone at 127.0.0.1"), "{mesh}");
-    api.gone("h1", host).await;
+    api.disconnect("h1", host).await;
     assert!(!is_duplicate().await);
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_that_came_in_parts_is_downloaded_from_any_offset() {
+async fn backup_uploaded_in_parts_downloads_from_any_offset() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (id, machine) = (back_up(&world, &api, true).await, Machine::named("h2"));
     let joined = api.join(&machine).await;
-    let _host = opened(&world, &joined, &machine, opening(&[JOBS, XATTRS])).await;
-    let (status, answer) =
+    let _host = start_host_with(&world, &joined, &machine, opening(&[JOBS, XATTRS])).await;
+    let (status, response) =
         api.call("POST", "/restores", Some(json!({ "backups": [id], "host": "h2" }))).await;
-    assert!(status.is_success(), "{answer}");
+    assert!(status.is_success(), "{response}");
     for (offset, rest) in [("0", "archive"), ("4", "ive"), ("7", "")] {
         let request = reqwest::Client::new().get(format!("{}{BACKUPS_PATH}/{id}", world.url()));
         let request = request.header(OFFSET_HEADER, offset).bearer_auth(joined.host_token.expose());
@@ -181,7 +186,7 @@ async fn a_backup_that_came_in_parts_is_downloaded_from_any_offset() {
 async fn an_endpoint_with_a_bucket_placeholder_is_addressed_by_host_name() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{{bucket}}.0.0.1:{}", listener.local_addr().unwrap().port());
     let target = json!({ "location": "s3://127/prefix", "endpoint": endpoint, "access_key_id": "a", "secret_access_key": "b" });

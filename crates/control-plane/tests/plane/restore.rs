@@ -1,11 +1,11 @@
-//! Collectors that ran something before this server gave them anything: rollbacks return them to it, plans name those
-//! that would stop, and a stopped one is not in sync.
+//! Collectors with a pre-existing configuration: rollbacks restore it, plans list the Collectors that would stop, and a
+//! stopped Collector is not in sync.
 
 use serde_json::{Value, json};
-use testkit::{Operator, found};
+use testkit::{Operator, until_some};
 
 use crate::configs::{assign, config, revise};
-use crate::fleet::{first, operator as log_in};
+use crate::fleet::{first_admin, operator as log_in};
 use crate::offers::{Poller, until_state};
 use crate::rollout_gates::{apply, poller, set_health};
 use crate::world::{World, agent_when, config as effective, uid};
@@ -14,8 +14,9 @@ const SUPERVISOR: &str = "extensions: {opamp: {server: {ws: {endpoint: 'ws://127
 const PIPELINE: &str = "receivers: {otlp: {}}\nexporters: {debug: {}}\n\
                         service: {pipelines: {logs: {receivers: [otlp], exporters: [debug]}}}\n";
 
-/// An agent that runs `body`, once that is stored. `hash` is that of a configuration from another server.
-async fn running(world: &World, number: u8, body: &str, hash: &'static str) -> Poller {
+/// Starts an agent whose effective configuration is `body` and waits until that is stored. `hash` is the hash of a
+/// configuration from another server.
+async fn agent_running(world: &World, number: u8, body: &str, hash: &'static str) -> Poller {
     let mut agent = poller(world, number, &[]).await;
     agent.state.effective_config = Some(effective("", body));
     agent.state.remote_config_status.as_mut().unwrap().last_remote_config_hash = hash.into();
@@ -31,20 +32,20 @@ async fn until_config(operator: &Operator, number: u8, state: &str, reason: &str
         agent["config"]["state"] == state
             && agent["config"]["reason"].as_str().unwrap_or_default().contains(reason)
     };
-    operator.when(reason, &format!("/agents/{}", uid(number)), holds).await;
+    operator.poll_until(reason, &format!("/agents/{}", uid(number)), holds).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_rollout_returns_collectors_to_configurations_that_are_not_ours() {
+async fn first_rollout_rolls_back_to_pre_existing_configurations() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (operator, password) = (first(&world).await, world.first.admin_password.clone().unwrap());
-    operator.done("PUT", "/config-secrets/key", json!({ "content": "czNjcmV0LXZhbHVl" })).await;
+    let (operator, password) = (first_admin(&world).await, world.first.admin_password.clone().unwrap());
+    operator.call_ok("PUT", "/config-secrets/key", json!({ "content": "czNjcmV0LXZhbHVl" })).await;
     let mut agents = [
-        running(&world, 1, &format!("{SUPERVISOR}{PIPELINE}"), "").await,
-        running(&world, 2, &format!("{SUPERVISOR}{PIPELINE}x: s3cret-value\n"), "foreign").await,
-        running(&world, 3, &format!("{SUPERVISOR}{PIPELINE}x: '[REDACTED]'\n"), "foreign").await,
-        running(&world, 4, &format!("{SUPERVISOR}service: {{}}\n"), "").await,
+        agent_running(&world, 1, &format!("{SUPERVISOR}{PIPELINE}"), "").await,
+        agent_running(&world, 2, &format!("{SUPERVISOR}{PIPELINE}x: s3cret-value\n"), "foreign").await,
+        agent_running(&world, 3, &format!("{SUPERVISOR}{PIPELINE}x: '[REDACTED]'\n"), "foreign").await,
+        agent_running(&world, 4, &format!("{SUPERVISOR}service: {{}}\n"), "").await,
     ];
     config(&operator, "poison: {}\n").await;
     assign(&operator, json!({ "strategy": { "on_failure": "rollback", "soak_seconds": 3600 } })).await;
@@ -74,24 +75,24 @@ async fn a_first_rollout_returns_collectors_to_configurations_that_are_not_ours(
 async fn plans_name_the_collectors_that_stop_and_a_stopped_one_is_not_in_sync() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let mut agent = poller(&world, 1, &[]).await;
     agent.state.effective_config = None;
     config(&operator, PIPELINE).await;
     assign(&operator, json!({})).await;
     apply(&mut agent).await;
-    let clear = operator.done("GET", "/assignments/1/clear-preview", Value::Null).await;
+    let clear = operator.call_ok("GET", "/assignments/1/clear-preview", Value::Null).await;
     assert_eq!(clear["stopped_collectors"]["items"][0]["host"], "host-1");
     revise(&operator, "# nothing\n").await;
     let stopped = async |revision: u32| {
-        let asked = json!({ "config": "web", "revision": revision, "selector": "", "assignment": "1" });
-        operator.done("POST", "/assignments/preview", asked).await["impact"]["stopped_collectors"]["total"]
+        let request = json!({ "config": "web", "revision": revision, "selector": "", "assignment": "1" });
+        operator.call_ok("POST", "/assignments/preview", request).await["impact"]["stopped_collectors"]["total"]
             .take()
     };
-    found("the Collector in the preview", async || (stopped(2).await == 1).then_some(())).await;
+    until_some("the Collector in the preview", async || (stopped(2).await == 1).then_some(())).await;
     assert_eq!(stopped(1).await, 0);
 
-    operator.done("POST", "/assignments/1/revision", json!({ "revision": 2 })).await;
+    operator.call_ok("POST", "/assignments/1/revision", json!({ "revision": 2 })).await;
     apply(&mut agent).await;
     agent.state.health.as_mut().unwrap().status = "no configuration".into();
     agent.poll().await;
@@ -102,15 +103,15 @@ async fn plans_name_the_collectors_that_stop_and_a_stopped_one_is_not_in_sync() 
 async fn clearing_does_not_stop_a_collector_that_never_had_the_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
-    let mut had_it = poller(&world, 1, &[]).await;
+    let operator = first_admin(&world).await;
+    let mut configured = poller(&world, 1, &[]).await;
     config(&operator, PIPELINE).await;
     assign(&operator, json!({})).await;
-    apply(&mut had_it).await;
-    operator.done("DELETE", "/assignments/1?clear=true", Value::Null).await;
+    apply(&mut configured).await;
+    operator.call_ok("DELETE", "/assignments/1?clear=true", Value::Null).await;
     let mut newcomer = poller(&world, 2, &[]).await;
     until_config(&operator, 2, "unmanaged", "nothing from this assignment").await;
     assert_eq!(newcomer.poll().await.remote_config, None);
-    assert_eq!(apply(&mut had_it).await, "");
-    operator.when("its end", "/assignments", |all| all["total"] == 0).await;
+    assert_eq!(apply(&mut configured).await, "");
+    operator.poll_until("its end", "/assignments", |all| all["total"] == 0).await;
 }

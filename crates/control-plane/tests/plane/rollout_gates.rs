@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, RemoteConfigStatuses::Applied};
 use serde_json::{Value, json};
-use testkit::{Operator, found};
+use testkit::{Operator, until_some};
 
 use crate::configs::{GOOD, assign, config, file, fleet, revise};
-use crate::fleet::{first, operator as log_in};
+use crate::fleet::{first_admin, operator as log_in};
 use crate::offers::{Poller, until_state};
 use crate::world::{World, settings};
 
@@ -17,12 +17,12 @@ const SOAK: u64 = 3600;
 
 async fn roll_out(operator: &Operator, revision: u32, percent: u32, strategy: Value) -> Value {
     let to = json!({ "revision": revision, "batch_percent": percent, "strategy": strategy });
-    operator.done("POST", "/assignments/1/revision", to).await
+    operator.call_ok("POST", "/assignments/1/revision", to).await
 }
 
-/// A polling agent that takes remote configuration.
-pub(crate) async fn poller(world: &World, number: u8, more: &[Bit]) -> Poller {
-    let bits = [&[Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig], more].concat();
+/// Returns a polling agent that accepts remote configuration.
+pub(crate) async fn poller(world: &World, number: u8, extra_bits: &[Bit]) -> Poller {
+    let bits = [&[Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig], extra_bits].concat();
     let mut agent = Poller::new(world, number, "amd64", &bits);
     agent.state.remote_config_status = Some(Default::default());
     agent.poll().await;
@@ -31,7 +31,7 @@ pub(crate) async fn poller(world: &World, number: u8, more: &[Bit]) -> Poller {
 
 /// Polls until a configuration is offered, applies it and returns its first file.
 pub(crate) async fn apply(agent: &mut Poller) -> Bytes {
-    let offer = found("an offer", async || agent.poll().await.remote_config).await;
+    let offer = until_some("an offer", async || agent.poll().await.remote_config).await;
     let (last_remote_config_hash, status) = (offer.config_hash, Applied.into());
     agent.state.remote_config_status =
         Some(wire::RemoteConfigStatus { last_remote_config_hash, status, ..Default::default() });
@@ -46,7 +46,9 @@ pub(crate) async fn set_health(agent: &mut Poller, healthy: bool) {
 
 async fn until_phase(operator: &Operator, stage: u32, phase: &str) -> Value {
     operator
-        .when(phase, ASSIGNMENT, |one| one["stage"]["number"] == stage && one["stage"]["phase"] == phase)
+        .poll_until(phase, ASSIGNMENT, |one| {
+            one["stage"]["number"] == stage && one["stage"]["phase"] == phase
+        })
         .await
 }
 
@@ -54,23 +56,23 @@ async fn until_phase(operator: &Operator, stage: u32, phase: &str) -> Value {
 async fn a_batch_soaks_by_default_and_a_late_failure_pauses_it_and_calls_the_webhook() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let receiver = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let hook = json!({ "name": "ops", "url": format!("http://{}/", receiver.local_addr().unwrap()) });
-    operator.done("POST", "/webhooks", hook).await;
+    operator.call_ok("POST", "/webhooks", hook).await;
     let mut agent = poller(&world, 1, &[]).await;
     config(&operator, GOOD).await;
-    let made = operator.done("POST", "/assignments", json!({ "config": "web", "selector": "" })).await;
-    let how = &made["rollout_strategy"];
+    let created = operator.call_ok("POST", "/assignments", json!({ "config": "web", "selector": "" })).await;
+    let strategy = &created["rollout_strategy"];
     assert_eq!(
-        json!([how["soak_seconds"], how["later_soak_seconds"], how["on_failure"]]),
+        json!([strategy["soak_seconds"], strategy["later_soak_seconds"], strategy["on_failure"]]),
         json!([60, 15, "pause"])
     );
     apply(&mut agent).await;
     assert!(until_phase(&operator, 1, "soaking").await["stage"]["soak_ends_at"].is_string());
     set_health(&mut agent, false).await;
     assert_eq!(until_state(&operator, ASSIGNMENT, "paused").await["pause"]["kind"], "health lost");
-    let sent = operator.done("GET", "/webhooks/ops/deliveries", Value::Null).await.to_string();
+    let sent = operator.call_ok("GET", "/webhooks/ops/deliveries", Value::Null).await.to_string();
     assert!(
         sent.contains("rollout.paused") && sent.contains("Rollout of web revision 1 paused: health lost"),
         "{sent}"
@@ -81,29 +83,29 @@ async fn a_batch_soaks_by_default_and_a_late_failure_pauses_it_and_calls_the_web
 async fn a_canary_and_growing_stages_wait_for_approvals() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let agents = fleet(&world, &operator, &world.token(), 10).await;
     config(&operator, GOOD).await;
     let mut strategy =
         json!({ "soak_seconds": 0, "stages": [40], "canary": "host.name=host-7", "approval": "every" });
-    let asked = json!({ "config": "web", "selector": "", "strategy": strategy });
-    assert_eq!(operator.done("POST", "/assignments/preview", asked).await["stages"], json!([1, 3, 6]));
+    let request = json!({ "config": "web", "selector": "", "strategy": strategy });
+    assert_eq!(operator.call_ok("POST", "/assignments/preview", request).await["stages"], json!([1, 3, 6]));
 
     strategy["canary"] = "host.name=typo".into();
     assign(&operator, json!({ "strategy": strategy })).await;
     assert_eq!(until_state(&operator, ASSIGNMENT, "paused").await["pause"]["kind"], "no canary");
     assert_eq!(operator.call("POST", "/assignments/1/approve", Value::Null).await.0, 409);
-    operator.done("PATCH", ASSIGNMENT, json!({ "strategy": { "canary": "host.name=host-7" } })).await;
-    operator.done("POST", "/assignments/1/resume", Value::Null).await;
+    operator.call_ok("PATCH", ASSIGNMENT, json!({ "strategy": { "canary": "host.name=host-7" } })).await;
+    operator.call_ok("POST", "/assignments/1/resume", Value::Null).await;
     for (stage, updated) in [(1, 1), (2, 4)] {
         until_phase(&operator, stage, "awaiting approval").await;
         assert_eq!(agents.iter().filter(|agent| !agent.offers().is_empty()).count(), updated);
         assert_eq!(agents[6].offers(), [GOOD]);
-        operator.done("POST", "/assignments/1/approve", Value::Null).await;
+        operator.call_ok("POST", "/assignments/1/approve", Value::Null).await;
     }
-    let is_over =
+    let is_done =
         |timeline: &Value| timeline["points"].as_array().unwrap().last().unwrap()["state"] == "done";
-    let timeline = operator.when("the end", "/assignments/1/timeline", is_over).await;
+    let timeline = operator.poll_until("the end", "/assignments/1/timeline", is_done).await;
     let last = timeline["points"].as_array().unwrap().last().unwrap();
     assert_eq!(json!([last["stage"], last["released"], last["healthy"]]), json!([3, 10, 10]));
 }
@@ -112,7 +114,7 @@ async fn a_canary_and_growing_stages_wait_for_approvals() {
 async fn rollback_returns_each_agent_to_its_own_revision_across_server_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (operator, password) = (first(&world).await, world.first.admin_password.clone().unwrap());
+    let (operator, password) = (first_admin(&world).await, world.first.admin_password.clone().unwrap());
     let mut agents = [poller(&world, 1, &[]).await, poller(&world, 2, &[]).await];
     config(&operator, GOOD).await;
     assign(&operator, json!({})).await;
@@ -123,7 +125,7 @@ async fn rollback_returns_each_agent_to_its_own_revision_across_server_restarts(
     revise(&operator, "second: {}\n").await;
     roll_out(&operator, 2, 50, json!({ "canary": "host.name=host-1", "soak_seconds": SOAK })).await;
     apply(&mut agents[0]).await;
-    operator.done("POST", "/assignments/1/abort", json!({})).await;
+    operator.call_ok("POST", "/assignments/1/abort", json!({})).await;
     revise(&operator, POISON).await;
     roll_out(&operator, 3, 100, json!({ "on_failure": "rollback", "soak_seconds": SOAK })).await;
     for agent in &mut agents {
@@ -156,10 +158,10 @@ async fn rollback_returns_each_agent_to_its_own_revision_across_server_restarts(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_rollout_returns_agents_to_what_they_had_from_elsewhere() {
+async fn first_rollout_rolls_agents_back_to_their_previous_configurations() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let mut agents = Vec::new();
     for number in 1..=4 {
         agents.push(poller(&world, number, &[]).await);
@@ -167,12 +169,12 @@ async fn a_first_rollout_returns_agents_to_what_they_had_from_elsewhere() {
     // Agent 1 has another assignment, agent 2 had one, agent 3 never did, and agent 4 was another server's.
     for (number, name) in [(1, "weaker"), (2, "former")] {
         operator
-            .done("POST", "/configs", json!({ "name": name, "files": file(&format!("{name}: 1\n")) }))
+            .call_ok("POST", "/configs", json!({ "name": name, "files": file(&format!("{name}: 1\n")) }))
             .await;
         assign(&operator, json!({ "config": name, "selector": format!("host.name=host-{number}") })).await;
         apply(&mut agents[number - 1]).await;
     }
-    operator.done("DELETE", "/assignments/2", Value::Null).await;
+    operator.call_ok("DELETE", "/assignments/2", Value::Null).await;
     agents[3].state.remote_config_status.as_mut().unwrap().last_remote_config_hash = "foreign".into();
     agents[3].poll().await;
     config(&operator, POISON).await;
@@ -191,21 +193,21 @@ async fn a_first_rollout_returns_agents_to_what_they_had_from_elsewhere() {
     assert_eq!(agents[3].poll().await.remote_config, None, "it is not stopped with an empty configuration");
     assert_eq!(operator.call("DELETE", "/configs/former", Value::Null).await.0, 409);
 
-    // The weaker assignment has its agent back, until the rolled-back one is tried again.
-    operator.done("POST", "/configs/weaker/revisions", json!({ "files": file("weaker: 2\n") })).await;
+    // The lower-priority assignment applies to its agent again until the rolled-back one is retried.
+    operator.call_ok("POST", "/configs/weaker/revisions", json!({ "files": file("weaker: 2\n") })).await;
     roll_out(&operator, 2, 100, json!({})).await;
     assert_eq!(apply(&mut agents[0]).await, "weaker: 2\n");
     let retry = json!({ "revision": 1, "strategy": { "canary": "host.name=host-3" } });
-    operator.done("POST", &format!("{path}/revision"), retry).await;
+    operator.call_ok("POST", &format!("{path}/revision"), retry).await;
     assert_eq!(apply(&mut agents[2]).await, POISON);
     assert_eq!(agents[0].poll().await.remote_config, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rollback_skips_a_revision_that_had_harmed_the_agent() {
+async fn rollback_skips_a_revision_that_failed_on_the_agent() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let agents = fleet(&world, &operator, &world.token(), 1).await;
     config(&operator, GOOD).await;
     assign(&operator, json!({})).await;
@@ -226,22 +228,23 @@ async fn restart_loops_and_disconnects_use_up_the_failure_budget() {
     let mut raw = settings(dir.path());
     raw.rollout_patience = "1s".into();
     let world = World::with(raw).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let mut looping = poller(&world, 9, &[]).await;
     let mut agents: Vec<_> =
         (1..=2).map(|number| crate::fleet::agent(&world, &world.token(), number)).collect();
-    operator.when("the agents", "/overview", |seen| seen["agents"]["connected"] == 3).await;
+    operator.poll_until("the agents", "/overview", |overview| overview["agents"]["connected"] == 3).await;
     config(&operator, GOOD).await;
     assign(&operator, json!({ "strategy": { "soak_seconds": SOAK, "failure_budget": "1" } })).await;
     apply(&mut looping).await;
     until_phase(&operator, 1, "soaking").await;
-    let seen = found("a restart loop", async || {
+    let assignment = until_some("a restart loop", async || {
         looping.state.health.as_mut().unwrap().start_time_unix_nano += 1;
         looping.poll().await;
-        Some(operator.done("GET", ASSIGNMENT, Value::Null).await).filter(|one| one["stage"]["failures"] == 1)
+        Some(operator.call_ok("GET", ASSIGNMENT, Value::Null).await)
+            .filter(|one| one["stage"]["failures"] == 1)
     });
-    assert_eq!(seen.await["state"], "rolling");
-    let audit = operator.done("GET", "/audit?action=assignment.failure", Value::Null).await.to_string();
+    assert_eq!(assignment.await["state"], "rolling");
+    let audit = operator.call_ok("GET", "/audit?action=assignment.failure", Value::Null).await.to_string();
     assert!(audit.contains("restart loop"), "{audit}");
     agents.pop();
     let pause = &until_state(&operator, ASSIGNMENT, "paused").await["pause"];
@@ -253,9 +256,9 @@ async fn restart_loops_and_disconnects_use_up_the_failure_budget() {
             .ends_with("2 of 3 released agents failed, with a failure budget of 1")
     );
     operator
-        .done("PATCH", ASSIGNMENT, json!({ "strategy": { "soak_seconds": 2, "failure_budget": "0" } }))
+        .call_ok("PATCH", ASSIGNMENT, json!({ "strategy": { "soak_seconds": 2, "failure_budget": "0" } }))
         .await;
-    operator.done("POST", "/assignments/1/resume", Value::Null).await;
+    operator.call_ok("POST", "/assignments/1/resume", Value::Null).await;
     until_state(&operator, ASSIGNMENT, "done").await;
 }
 
@@ -263,7 +266,7 @@ async fn restart_loops_and_disconnects_use_up_the_failure_budget() {
 async fn an_invalid_strategy_names_its_field_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     config(&operator, GOOD).await;
     for (field, value) in [
         ("soak_seconds", json!(604_801)),
@@ -284,10 +287,10 @@ async fn an_invalid_strategy_names_its_field_and_changes_nothing() {
             "{status} {problem}"
         );
     }
-    assert_eq!(operator.done("GET", "/assignments", Value::Null).await["total"], 0);
+    assert_eq!(operator.call_ok("GET", "/assignments", Value::Null).await["total"], 0);
 }
 
-async fn leave(agent: &mut Poller) {
+async fn disconnect_gracefully(agent: &mut Poller) {
     agent.state.health =
         Some(wire::ComponentHealth { last_error: "Supervisor is shutdown".into(), ..Default::default() });
     agent.poll().await;
@@ -296,12 +299,12 @@ async fn leave(agent: &mut Poller) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_goodbye_is_no_failure_and_the_coverage_outlasts_the_rollout() {
+async fn graceful_disconnect_is_not_a_failure_and_gate_coverage_outlasts_the_rollout() {
     let dir = tempfile::tempdir().unwrap();
     let mut raw = settings(dir.path());
     raw.rollout_patience = "1s".into();
     let world = World::with(raw).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let mut agents =
         [poller(&world, 1, &[]).await, poller(&world, 2, &[]).await, poller(&world, 3, &[]).await];
     config(&operator, GOOD).await;
@@ -310,12 +313,12 @@ async fn a_goodbye_is_no_failure_and_the_coverage_outlasts_the_rollout() {
         apply(agent).await;
     }
     until_phase(&operator, 1, "soaking").await;
-    leave(&mut agents[0]).await;
-    operator.done("POST", "/assignments/1/pause", json!({})).await;
-    leave(&mut agents[1]).await;
-    operator.done("PATCH", ASSIGNMENT, json!({ "strategy": { "soak_seconds": 3 } })).await;
-    operator.done("POST", "/assignments/1/resume", Value::Null).await;
-    let end = operator.when("the end", ASSIGNMENT, |one| one["state"] != "rolling").await;
+    disconnect_gracefully(&mut agents[0]).await;
+    operator.call_ok("POST", "/assignments/1/pause", json!({})).await;
+    disconnect_gracefully(&mut agents[1]).await;
+    operator.call_ok("PATCH", ASSIGNMENT, json!({ "strategy": { "soak_seconds": 3 } })).await;
+    operator.call_ok("POST", "/assignments/1/resume", Value::Null).await;
+    let end = operator.poll_until("the end", ASSIGNMENT, |one| one["state"] != "rolling").await;
     let gates = &end["gates"];
     assert_eq!(json!([end["state"], gates["agents"], gates["telemetry"]]), json!(["done", 3, 0]), "{end}");
 }
@@ -324,7 +327,7 @@ async fn a_goodbye_is_no_failure_and_the_coverage_outlasts_the_rollout() {
 async fn a_component_that_turns_unhealthy_under_a_healthy_root_stops_the_rollout() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let mut agent = poller(&world, 1, &[]).await;
     let report = async |agent: &mut Poller, exports: bool| {
         let node = |healthy| wire::ComponentHealth { healthy, ..Default::default() };
@@ -337,14 +340,14 @@ async fn a_component_that_turns_unhealthy_under_a_healthy_root_stops_the_rollout
     report(&mut agent, true).await;
     config(&operator, GOOD).await;
     let plan =
-        operator.done("POST", "/assignments/preview", json!({ "config": "web", "selector": "" })).await;
+        operator.call_ok("POST", "/assignments/preview", json!({ "config": "web", "selector": "" })).await;
     assert_eq!(
         plan["gates"],
         json!({ "agents": 1, "health": 1, "components": 1, "telemetry": 0, "validation": 0 })
     );
     assign(&operator, json!({ "strategy": { "soak_seconds": SOAK } })).await;
     apply(&mut agent).await;
-    operator.when("the gate", ASSIGNMENT, |one| one["gates"]["components"] == 1).await;
+    operator.poll_until("the gate", ASSIGNMENT, |one| one["gates"]["components"] == 1).await;
     report(&mut agent, false).await;
     let pause = &until_state(&operator, ASSIGNMENT, "paused").await["pause"];
     let text = "its component pipeline:logs / exporter:otlp became unhealthy";
@@ -356,7 +359,7 @@ async fn a_revision_that_a_supervisor_rejects_is_offered_to_nobody_until_an_oper
     use wire::Message as _;
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let mut agent = poller(&world, 1, &[]).await;
     let check = json!({ "selector": "", "files": file(GOOD) });
     assert_eq!(operator.call("POST", "/agents/validate-config", check).await.0, 409);
@@ -365,7 +368,7 @@ async fn a_revision_that_a_supervisor_rejects_is_offered_to_nobody_until_an_oper
     agent.poll().await;
     config(&operator, POISON).await;
     assign(&operator, json!({ "strategy": { "soak_seconds": SOAK } })).await;
-    let request = found("a request", async || agent.poll().await.custom_message).await;
+    let request = until_some("a request", async || agent.poll().await.custom_message).await;
     let candidate = wire::AgentRemoteConfig::decode(request.data.clone()).unwrap();
     assert_eq!(candidate.config.unwrap().config_map.into_values().next().unwrap().body, POISON);
     let response = wire::RemoteConfigStatus {
@@ -382,6 +385,6 @@ async fn a_revision_that_a_supervisor_rejects_is_offered_to_nobody_until_an_oper
         "{paused}"
     );
     assert_eq!(agent.poll().await.remote_config, None);
-    operator.done("POST", "/assignments/1/resume", Value::Null).await;
+    operator.call_ok("POST", "/assignments/1/resume", Value::Null).await;
     assert_eq!(apply(&mut agent).await, POISON);
 }

@@ -1,5 +1,5 @@
-//! Who may call which route. The table below names every operation of the API; one that the document has and the table
-//! has not fails the test.
+//! Route authorization. The table lists every API operation; an operation that is in the OpenAPI document but not in
+//! the table fails the test.
 
 use std::collections::BTreeSet;
 
@@ -10,25 +10,25 @@ use crate::world::{PASSWORD, World};
 
 const UID: &str = "01010101-0101-0101-0101-010101010101";
 
-/// Who may call an operation.
+/// Access level that an operation requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Needs {
+enum RequiredAccess {
     Nothing,
-    /// Any role, but a session and no API token.
+    /// Any role, with a session rather than an API token.
     Session,
     Viewer,
     Operator,
-    /// An operator's session and no API token.
+    /// An operator's session, not an API token.
     OperatorSession,
     Admin,
-    /// An administrator's session and no API token.
+    /// An administrator's session, not an API token.
     AdminSession,
 }
 
-use Needs::{Admin, AdminSession, Nothing, Operator, OperatorSession, Session, Viewer};
+use RequiredAccess::{Admin, AdminSession, Nothing, Operator, OperatorSession, Session, Viewer};
 
-/// Method, path as the document has it, who may call it, a body.
-fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows of method, OpenAPI path, required access and request body.
+fn table() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     let none = Value::Null;
     let files = json!([{ "name": "a.txt", "body": "a" }]);
     vec![
@@ -104,13 +104,13 @@ fn table() -> Vec<(&'static str, &'static str, Needs, Value)> {
         ("DELETE", "/api-tokens/{id}", Viewer, none.clone()),
         ("GET", "/audit", Viewer, none.clone()),
         ("GET", "/audit/export", Admin, none.clone()),
-        // Last, since the session is over then.
+        // Last, because it ends the session.
         ("DELETE", "/session", Session, none),
     ]
 }
 
-/// The same for trust, restarts and custom messages.
-fn trust() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows for trust, restarts and custom messages.
+fn trust() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
         ("GET", "/users/{name}/access", Admin, Value::Null),
         ("GET", "/webhooks", Admin, Value::Null),
@@ -137,8 +137,8 @@ fn trust() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
-/// The same for single sign-on, second factors and CI rules.
-fn sign_in() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows for single sign-on, second factors and CI rules.
+fn sign_in() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     let rule = json!({ "name": "a", "issuer": "", "claims": {}, "role": "viewer" });
     vec![
         ("GET", "/sign-in", Nothing, Value::Null),
@@ -164,8 +164,8 @@ fn sign_in() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
-/// The same for packages and connection settings.
-fn offers() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows for packages and connection settings.
+fn offers() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
         ("GET", "/packages", Viewer, Value::Null),
         ("GET", "/packages/{name}", Viewer, Value::Null),
@@ -182,8 +182,8 @@ fn offers() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
-/// The same for hosts and what runs on them.
-fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows for hosts and their workloads.
+fn hosting() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     let none = Value::Null;
     let compose = json!({ "files": [{ "name": "c.yaml", "text": "services: {web: {image: nginx}}" }] });
     vec![
@@ -260,8 +260,8 @@ fn hosting() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
-/// The same for registries, images, volumes and backups.
-fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows for registries, images, volumes and backups.
+fn storage() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     let none = Value::Null;
     vec![
         ("GET", "/projects/{project}/image-updates", Viewer, none.clone()),
@@ -299,8 +299,8 @@ fn storage() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
-/// The same for alerts.
-fn alerts() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows for alerts.
+fn alerts() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
         ("GET", "/alerts", Viewer, Value::Null),
         ("GET", "/alerts/history", Viewer, Value::Null),
@@ -317,8 +317,8 @@ fn alerts() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
-/// The same for access rules and the DNS provider.
-fn domain_rules() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows for access rules and the DNS provider.
+fn domain_rules() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     let domain = json!({ "name": "a.test", "project": "a", "service": "a" });
     let provider = json!({ "kind": "none", "zones": [] });
     vec![
@@ -332,8 +332,8 @@ fn domain_rules() -> Vec<(&'static str, &'static str, Needs, Value)> {
     ]
 }
 
-/// The same for stored sources and Git sources.
-fn sources() -> Vec<(&'static str, &'static str, Needs, Value)> {
+/// Rows for stored sources and Git sources.
+fn sources() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     vec![
         ("GET", "/projects/{project}/source", Operator, Value::Null),
         ("GET", "/projects/{project}/variables", Viewer, Value::Null),
@@ -349,7 +349,7 @@ fn sources() -> Vec<(&'static str, &'static str, Needs, Value)> {
 }
 
 /// Every operation; the one that ends the session comes last.
-fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
+fn operations() -> Vec<(&'static str, &'static str, RequiredAccess, Value)> {
     hosting()
         .into_iter()
         .chain(storage())
@@ -363,37 +363,36 @@ fn operations() -> Vec<(&'static str, &'static str, Needs, Value)> {
         .collect()
 }
 
-/// A credential: whose role, whether it is an API token, its text.
 struct Credential {
-    role: Needs,
-    is_program: bool,
+    role: RequiredAccess,
+    is_api_token: bool,
     token: String,
 }
 
 async fn credentials(world: &World) -> Vec<Credential> {
     let admin = world.admin().await;
     let mut all = Vec::new();
-    for (role, needs) in [("viewer", Viewer), ("operator", Operator), ("admin", Admin)] {
+    for (role, access) in [("viewer", Viewer), ("operator", Operator), ("admin", Admin)] {
         let token = world.user(&admin, &format!("a-{role}"), role).await;
-        all.push(Credential { role: needs, is_program: false, token });
+        all.push(Credential { role: access, is_api_token: false, token });
         let new = api::api_tokens::NewApiToken { label: role.into(), role: role.into(), expires_in: None };
         let token = admin.create_api_token(&new).await.unwrap().token;
-        all.push(Credential { role: needs, is_program: true, token });
+        all.push(Credential { role: access, is_api_token: true, token });
     }
     all
 }
 
-fn may(needs: Needs, credential: &Credential) -> bool {
-    let rank = |needs| match needs {
+fn is_allowed(access: RequiredAccess, credential: &Credential) -> bool {
+    let rank = |access| match access {
         Nothing | Session | Viewer => 1,
         Operator | OperatorSession => 2,
         Admin | AdminSession => 3,
     };
-    let is_personal = matches!(needs, Session | OperatorSession | AdminSession);
-    rank(credential.role) >= rank(needs) && !(is_personal && credential.is_program)
+    let requires_session = matches!(access, Session | OperatorSession | AdminSession);
+    rank(credential.role) >= rank(access) && !(requires_session && credential.is_api_token)
 }
 
-/// One client for a test: making one reads the system's certificates, which takes its time.
+/// Shares one client per test, because building one loads the system certificates, which is slow.
 struct Server {
     world: World,
     client: Client,
@@ -412,13 +411,13 @@ fn request(server: &Server, method: &str, path: &str, body: &Value) -> RequestBu
     let path = path.replace("{project}", "not-there").replace("{service}", "not-there");
     let method = Method::from_bytes(method.as_bytes()).unwrap();
     let request = server.client.request(method, format!("{}/api/v1{path}", server.world.url()));
-    // Believed from nobody, as no proxy is trusted.
+    // These headers must be ignored, as no proxy is trusted.
     let request = request.header("x-forwarded-for", "198.51.100.1").header("x-forwarded-proto", "https");
     if body.is_null() { request } else { request.json(body) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_table_names_every_operation_of_the_document() {
+async fn table_lists_every_openapi_operation() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
     let document: Value =
@@ -429,33 +428,33 @@ async fn the_table_names_every_operation_of_the_document() {
         let methods = item.as_object().unwrap().keys().filter(|key| *key != "parameters");
         served.extend(methods.map(|method| (method.to_uppercase(), path.to_owned())));
     }
-    let named: BTreeSet<_> =
+    let listed: BTreeSet<_> =
         operations().into_iter().map(|(method, path, ..)| (method.to_owned(), path.to_owned())).collect();
-    assert_eq!(served, named, "every operation needs a row in this table that says who may call it");
+    assert_eq!(served, listed, "every operation needs a row in this table that says who may call it");
     server.world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_route_is_open_to_whom_the_table_says_and_to_nobody_else() {
+async fn every_route_enforces_the_access_level_in_the_table() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
     let credentials = credentials(&server.world).await;
-    for (method, path, needs, body) in operations() {
-        let answer = request(&server, method, path, &body).send().await.unwrap();
-        if needs != Nothing {
-            assert_eq!(answer.status(), StatusCode::UNAUTHORIZED, "{method} {path} without a credential");
+    for (method, path, access, body) in operations() {
+        let response = request(&server, method, path, &body).send().await.unwrap();
+        if access != Nothing {
+            assert_eq!(response.status(), StatusCode::UNAUTHORIZED, "{method} {path} without a credential");
         }
         for credential in &credentials {
-            let answer =
+            let response =
                 request(&server, method, path, &body).bearer_auth(&credential.token).send().await.unwrap();
-            let (status, program) = (answer.status().as_u16(), credential.is_program);
-            let what = format!("{method} {path} as {:?}, program: {program}: {status}", credential.role);
-            if needs == Nothing {
-                assert_ne!(status, 403, "{what}");
-            } else if may(needs, credential) {
-                assert!(!matches!(status, 401 | 403 | 405 | 415 | 500..), "{what}");
+            let (status, api_token) = (response.status().as_u16(), credential.is_api_token);
+            let context = format!("{method} {path} as {:?}, program: {api_token}: {status}", credential.role);
+            if access == Nothing {
+                assert_ne!(status, 403, "{context}");
+            } else if is_allowed(access, credential) {
+                assert!(!matches!(status, 401 | 403 | 405 | 415 | 500..), "{context}");
             } else {
-                assert_eq!(status, 403, "{what}");
+                assert_eq!(status, 403, "{context}");
             }
         }
     }
@@ -467,29 +466,29 @@ async fn every_write_with_a_cookie_needs_the_csrf_token() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
     let login = json!({ "username": "admin", "password": server.world.first.admin_password });
-    let answer = request(&server, "POST", "/session", &login).send().await.unwrap();
-    let cookie = answer.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned();
-    let csrf = answer.json::<api::session::Session>().await.unwrap().csrf;
-    for (method, path, needs, body) in operations() {
-        if needs == Nothing {
+    let response = request(&server, "POST", "/session", &login).send().await.unwrap();
+    let cookie = response.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned();
+    let csrf = response.json::<api::session::Session>().await.unwrap().csrf;
+    for (method, path, access, body) in operations() {
+        if access == Nothing {
             continue;
         }
-        let answer = request(&server, method, path, &body).header("cookie", &cookie).send().await.unwrap();
+        let response = request(&server, method, path, &body).header("cookie", &cookie).send().await.unwrap();
         if method != "GET" {
-            // Neither does the token help a page of another site.
+            // A cross-site request is rejected even with the token.
             for (header, value) in [("origin", "https://evil.example"), ("sec-fetch-site", "cross-site")] {
                 let request = request(&server, method, path, &body).header("cookie", &cookie);
                 let request = request.header("x-csrf-token", &csrf).header(header, value);
-                let answer = request.send().await.unwrap();
-                assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{method} {path} with {header}");
-                assert_eq!(answer.json::<api::Problem>().await.unwrap().kind, "urn:muster:problem:csrf");
+                let response = request.send().await.unwrap();
+                assert_eq!(response.status(), StatusCode::FORBIDDEN, "{method} {path} with {header}");
+                assert_eq!(response.json::<api::Problem>().await.unwrap().kind, "urn:muster:problem:csrf");
             }
         }
         if method == "GET" {
-            assert_ne!(answer.status(), StatusCode::FORBIDDEN, "{method} {path}");
+            assert_ne!(response.status(), StatusCode::FORBIDDEN, "{method} {path}");
         } else {
-            assert_eq!(answer.status(), StatusCode::FORBIDDEN, "{method} {path}");
-            let problem: api::Problem = answer.json().await.unwrap();
+            assert_eq!(response.status(), StatusCode::FORBIDDEN, "{method} {path}");
+            let problem: api::Problem = response.json().await.unwrap();
             assert_eq!(problem.kind, "urn:muster:problem:csrf", "{method} {path}");
         }
     }
@@ -502,7 +501,7 @@ async fn every_write_with_a_cookie_needs_the_csrf_token() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_begins_like_the_api_and_is_not_there_is_a_problem_and_no_page() {
+async fn unknown_api_paths_return_a_problem_instead_of_the_console_page() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path()).await;
     for path in [
@@ -515,10 +514,10 @@ async fn what_begins_like_the_api_and_is_not_there_is_a_problem_and_no_page() {
         "/api/v1/nothing",
         "//api/v1/agents",
     ] {
-        let answer = server.client.get(server.world.url() + path).send().await.unwrap();
-        assert_eq!(answer.status(), StatusCode::NOT_FOUND, "{path}");
-        assert_eq!(answer.headers()["content-type"], "application/problem+json", "{path}");
-        assert_eq!(answer.headers()["cache-control"], "no-store", "{path}");
+        let response = server.client.get(server.world.url() + path).send().await.unwrap();
+        assert_eq!(response.status(), StatusCode::NOT_FOUND, "{path}");
+        assert_eq!(response.headers()["content-type"], "application/problem+json", "{path}");
+        assert_eq!(response.headers()["cache-control"], "no-store", "{path}");
     }
     server.world.stop().await;
 }

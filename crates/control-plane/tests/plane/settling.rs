@@ -1,4 +1,5 @@
-//! What an agent is to run, when the agent itself keeps changing the answer, and what it runs, when nobody told it.
+//! Desired configuration of agents whose attributes flap, and drift detection for configurations that were not offered
+//! in this session.
 
 use opamp_proto::wire::{
     AgentCapabilities as Bit, AgentToServer, RemoteConfigStatus, RemoteConfigStatuses, ServerToAgent,
@@ -6,25 +7,25 @@ use opamp_proto::wire::{
 use serde_json::{Value, json};
 use testkit::Operator;
 
-use crate::fleet::first;
-use crate::world::{World, attribute, config, full, uid};
+use crate::fleet::first_admin;
+use crate::world::{World, attribute, config, full_report, uid};
 
 const OFFERED: &str = "exporters: {otlp: {endpoint: \"a:1\"}}\n";
-const BY_HAND: &str = "exporters: {otlp: {endpoint: \"b:2\"}}\n";
+const MANUALLY_EDITED: &str = "exporters: {otlp: {endpoint: \"b:2\"}}\n";
 
-/// Assigns a configuration to the agents of a selector and waits until there is nobody to wait for.
+/// Assigns a configuration to a selector and waits until the rollout is done.
 async fn assign(operator: &Operator, name: &str, selector: &str, body: &str) {
     let files = json!([{ "name": "collector.yaml", "body": body }]);
-    operator.done("POST", "/configs", json!({ "name": name, "files": files })).await;
+    operator.call_ok("POST", "/configs", json!({ "name": name, "files": files })).await;
     let new = json!({ "config": name, "selector": selector, "batch_percent": 100 });
-    let made = operator.done("POST", "/assignments", new).await;
-    let path = format!("/assignments/{}", made["id"].as_str().unwrap());
-    operator.when("nobody to wait for", &path, |one| one["state"] == "done").await;
+    let created = operator.call_ok("POST", "/assignments", new).await;
+    let path = format!("/assignments/{}", created["id"].as_str().unwrap());
+    operator.poll_until("nobody to wait for", &path, |one| one["state"] == "done").await;
 }
 
-fn able(sequence_num: u64) -> AgentToServer {
+fn configurable(sequence_num: u64) -> AgentToServer {
     let bits = Bit::AcceptsRemoteConfig as u64 | Bit::ReportsRemoteConfig as u64;
-    let report = full(1);
+    let report = full_report(1);
     AgentToServer { sequence_num, capabilities: report.capabilities | bits, ..report }
 }
 
@@ -38,14 +39,14 @@ fn path() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_agent_that_keeps_changing_its_description_is_offered_a_few_configurations_and_then_waits() {
+async fn offers_to_an_agent_with_a_flapping_description_are_throttled() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     assign(&operator, "prod", "env=prod", "prod: 1\n").await;
     assign(&operator, "dev", "env=dev", "dev: 1\n").await;
     let in_env = |sequence_num, env: &str| {
-        let mut report = able(sequence_num);
+        let mut report = configurable(sequence_num);
         let description = report.agent_description.as_mut().unwrap();
         description.non_identifying_attributes.push(attribute("env", env));
         report
@@ -54,67 +55,70 @@ async fn an_agent_that_keeps_changing_its_description_is_offered_a_few_configura
     let mut offers = 0;
     for number in 0..40 {
         let env = ["prod", "dev", "none"][number as usize % 3];
-        let answer: ServerToAgent = socket.ask(&in_env(number, env)).await;
-        offers += usize::from(answer.remote_config.is_some());
+        let reply: ServerToAgent = socket.round_trip(&in_env(number, env)).await;
+        offers += usize::from(reply.remote_config.is_some());
     }
     assert!((2..=6).contains(&offers), "{offers} offers for forty flips");
-    let waits =
-        |agent: &Value| agent["config"]["reason"].as_str().is_some_and(|why| why.contains("too often"));
-    operator.when("the reason", &path(), waits).await;
-    // An operator is not held up by that.
+    let is_throttled =
+        |agent: &Value| agent["config"]["reason"].as_str().is_some_and(|reason| reason.contains("too often"));
+    operator.poll_until("the reason", &path(), is_throttled).await;
+    // Operator actions are not throttled.
     let pin = json!({ "config": "dev", "revision": 1 });
-    operator.done("PUT", &format!("{}/config", path()), pin).await;
-    operator.when("the pin", &path(), |agent| agent["config"]["config"] == "dev").await;
+    operator.call_ok("PUT", &format!("{}/config", path()), pin).await;
+    operator.poll_until("the pin", &path(), |agent| agent["config"]["config"] == "dev").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn drift_is_found_on_an_agent_that_held_the_configuration_before_it_was_told() {
+async fn drift_is_detected_when_the_agent_already_had_the_assigned_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     assign(&operator, "web", "", OFFERED).await;
     let mut socket = world.websocket().await;
-    let hash = socket.ask(&able(0)).await.remote_config.unwrap().config_hash;
+    let hash = socket.round_trip(&configurable(0)).await.remote_config.unwrap().config_hash;
     drop(socket);
-    operator.when("its leave", &path(), |agent| agent["state"] == "disconnected").await;
+    operator.poll_until("its leave", &path(), |agent| agent["state"] == "disconnected").await;
 
-    // Somebody changed the file by hand while it was away, and it says what it runs before it says what it holds.
+    // The file was edited manually while the agent was offline. It reports its effective configuration before its
+    // remote configuration status.
     let mut socket = world.websocket().await;
-    let runs = able(0);
-    socket.ask(&AgentToServer { effective_config: Some(config("", BY_HAND)), ..runs.clone() }).await;
-    let says = AgentToServer {
-        instance_uid: runs.instance_uid.clone(),
-        capabilities: runs.capabilities,
+    let report = configurable(0);
+    socket
+        .round_trip(&AgentToServer { effective_config: Some(config("", MANUALLY_EDITED)), ..report.clone() })
+        .await;
+    let status_report = AgentToServer {
+        instance_uid: report.instance_uid.clone(),
+        capabilities: report.capabilities,
         sequence_num: 1,
         remote_config_status: applied(&hash),
         ..AgentToServer::default()
     };
-    socket.ask(&says).await;
-    let seen = operator.when("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
+    socket.round_trip(&status_report).await;
+    let body = operator.poll_until("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
     let expected = json!([{ "path": "exporters.otlp.endpoint", "offered": "a:1", "effective": "b:2" }]);
-    assert_eq!(seen["drift"], expected);
+    assert_eq!(body["drift"], expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn drift_is_found_when_a_server_starts_and_when_what_an_agent_holds_is_assigned_later() {
+async fn drift_is_detected_after_a_late_assignment_and_after_a_server_restart() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let (token, password) = (world.token(), world.first.admin_password.clone().unwrap());
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let files = json!([{ "name": "collector.yaml", "body": OFFERED }]);
-    let made = operator.done("POST", "/configs", json!({ "name": "web", "files": files })).await;
-    let hash = hex::decode(made["hash"].as_str().unwrap()).unwrap();
-    let holds = AgentToServer {
-        effective_config: Some(config("", BY_HAND)),
+    let created = operator.call_ok("POST", "/configs", json!({ "name": "web", "files": files })).await;
+    let hash = hex::decode(created["hash"].as_str().unwrap()).unwrap();
+    let drifted_report = AgentToServer {
+        effective_config: Some(config("", MANUALLY_EDITED)),
         remote_config_status: applied(&hash),
-        ..able(0)
+        ..configurable(0)
     };
     let mut socket = world.websocket().await;
-    socket.ask(&holds).await;
-    operator.when("the agent", &path(), |agent| agent["state"] == "connected").await;
+    socket.round_trip(&drifted_report).await;
+    operator.poll_until("the agent", &path(), |agent| agent["state"] == "connected").await;
     let new = json!({ "config": "web", "selector": "", "batch_percent": 100 });
-    operator.done("POST", "/assignments", new).await;
-    operator.when("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
+    operator.call_ok("POST", "/assignments", new).await;
+    operator.poll_until("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
     drop(socket);
     world.stop().await;
 
@@ -123,66 +127,68 @@ async fn drift_is_found_when_a_server_starts_and_when_what_an_agent_holds_is_ass
     let bearer = crate::world::bearer(&token);
     let headers = [("authorization", bearer.as_str())];
     let mut socket = testkit::raw::Connection::websocket(world.opamp, &headers).await;
-    let repaired = AgentToServer { effective_config: Some(config("", OFFERED)), ..holds.clone() };
-    socket.ask(&repaired).await;
-    operator.when("the repair", &path(), |agent| agent["config"]["state"] == "in sync").await;
-    socket.ask(&AgentToServer { sequence_num: 1, ..holds }).await;
-    operator.when("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
+    let repaired = AgentToServer { effective_config: Some(config("", OFFERED)), ..drifted_report.clone() };
+    socket.round_trip(&repaired).await;
+    operator.poll_until("the repair", &path(), |agent| agent["config"]["state"] == "in sync").await;
+    socket.round_trip(&AgentToServer { sequence_num: 1, ..drifted_report }).await;
+    operator.poll_until("the drift", &path(), |agent| agent["config"]["state"] == "drifted").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lists_say_how_many_agents_a_stronger_assignment_has_and_which_failures_are_recent() {
+async fn lists_report_outranked_agents_and_recent_failures() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let token = world.token();
     let agents: Vec<_> = (1..=4).map(|number| crate::fleet::agent(&world, &token, number)).collect();
-    operator.when("the agents", "/overview", |seen| seen["agents"]["connected"] == 4).await;
+    operator.poll_until("the agents", "/overview", |body| body["agents"]["connected"] == 4).await;
     let files = |body: &str| json!([{ "name": "collector.yaml", "body": body }]);
     for (name, body) in [("web", OFFERED), ("bad", "broken: 1\n")] {
-        operator.done("POST", "/configs", json!({ "name": name, "files": files(body) })).await;
+        operator.call_ok("POST", "/configs", json!({ "name": name, "files": files(body) })).await;
     }
     let assign = async |config: &str, selector: &str, priority: i32| {
         let new =
             json!({ "config": config, "selector": selector, "priority": priority, "batch_percent": 100 });
-        operator.done("POST", "/assignments", new).await["id"].as_str().unwrap().to_owned()
+        operator.call_ok("POST", "/assignments", new).await["id"].as_str().unwrap().to_owned()
     };
-    let everybody = assign("web", "", 0).await;
+    let catch_all = assign("web", "", 0).await;
     let bad = assign("bad", "host.name in (host-1,host-2,host-3)", 5).await;
     let negated = assign("web", "host.name!=host-4", 1).await;
     let pin = json!({ "config": "web", "revision": 1 });
-    operator.done("PUT", &format!("/agents/{}/config", testkit::obedient::uid(3)), pin).await;
-    operator.when("the failures", "/overview", |seen| seen["config"]["failed"] == 2).await;
+    operator.call_ok("PUT", &format!("/agents/{}/config", testkit::obedient::uid(3)), pin).await;
+    operator.poll_until("the failures", "/overview", |body| body["config"]["failed"] == 2).await;
 
-    // Agents 1 and 2 are the strongest's, 3 is pinned and counts nowhere, 4 is nobody else's.
-    let listed = operator.done("GET", "/assignments", Value::Null).await;
+    // Agents 1 and 2 belong to the highest-priority assignment, 3 is pinned and counts for none, and 4 matches only the
+    // catch-all.
+    let listed = operator.call_ok("GET", "/assignments", Value::Null).await;
     let outranked = |id: &str| {
         let found = listed["items"].as_array().unwrap().iter().find(|one| one["id"] == id);
         found.unwrap()["progress"]["outranked"].clone()
     };
-    assert_eq!((outranked(&bad), outranked(&negated), outranked(&everybody)), (json!(0), json!(2), json!(2)));
-    for id in [&bad, &negated, &everybody] {
-        let one = operator.done("GET", &format!("/assignments/{id}"), Value::Null).await;
+    assert_eq!((outranked(&bad), outranked(&negated), outranked(&catch_all)), (json!(0), json!(2), json!(2)));
+    for id in [&bad, &negated, &catch_all] {
+        let one = operator.call_ok("GET", &format!("/assignments/{id}"), Value::Null).await;
         assert_eq!(one["progress"]["outranked"], outranked(id), "the list and the assignment itself agree");
     }
-    let failures = operator.when("their cause", "/overview", |seen| seen["failures"][0]["agents"] == 2).await;
+    let failures =
+        operator.poll_until("their cause", "/overview", |body| body["failures"][0]["agents"] == 2).await;
     assert_eq!(failures["failures"][0]["error"], testkit::obedient::FAILURE);
     assert_eq!(failures["failures"].as_array().unwrap().len(), 1);
 
-    // What failed before a restart is old; that it fails is shown all the same.
+    // Failures from before a restart are not recent, but the agents still count as failed.
     let password = world.first.admin_password.clone().unwrap();
     drop(agents);
     world.stop().await;
     let world = World::start(dir.path()).await;
     let operator = crate::fleet::operator(&world, &password).await;
-    let seen = operator.done("GET", "/overview", Value::Null).await;
-    assert_eq!((&seen["config"]["failed"], &seen["failures"]), (&json!(2), &json!([])));
+    let body = operator.call_ok("GET", "/overview", Value::Null).await;
+    assert_eq!((&body["config"]["failed"], &body["failures"]), (&json!(2), &json!([])));
 
-    let keys = operator.done("GET", "/agents/attribute-keys?prefix=SERVICE.", Value::Null).await;
+    let keys = operator.call_ok("GET", "/agents/attribute-keys?prefix=SERVICE.", Value::Null).await;
     assert_eq!(keys["items"], json!(["service.instance.id", "service.name"]));
-    let keys = operator.done("GET", "/agents/attribute-keys?limit=1", Value::Null).await;
+    let keys = operator.call_ok("GET", "/agents/attribute-keys?limit=1", Value::Null).await;
     assert_eq!(keys["items"], json!(["host.name"]));
     assert_eq!(operator.call("GET", "/agents/attribute-keys?limit=0", Value::Null).await.0, 400);
-    let none = operator.done("GET", "/agents/attribute-keys?prefix=%25", Value::Null).await;
+    let none = operator.call_ok("GET", "/agents/attribute-keys?prefix=%25", Value::Null).await;
     assert_eq!(none["items"], json!([]), "a percent sign is a percent sign");
 }

@@ -1,11 +1,11 @@
-//! The first start, the next ones, and what must stop a start.
+//! First start, later starts, and conditions that must prevent a start.
 
 use std::os::unix::fs::MetadataExt;
 
 use api::{Client, ClientError, Trust};
 use control_plane::{App, BuildError, RawConfig};
 
-use crate::world::{World, checked, settings};
+use crate::world::{World, settings, validated_config};
 
 fn mode(path: std::path::PathBuf) -> u32 {
     std::fs::metadata(path).unwrap().mode() & 0o777
@@ -16,7 +16,7 @@ fn with_tls(dir: &std::path::Path) -> RawConfig {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_start_makes_everything_and_only_its_owner_can_read_it() {
+async fn first_start_creates_files_with_restricted_permissions() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("a/b");
     let world = World::with(with_tls(&dir)).await;
@@ -39,7 +39,7 @@ async fn a_first_start_makes_everything_and_only_its_owner_can_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tls_is_on_and_the_pinned_authority_outlives_a_restart() {
+async fn tls_is_on_and_the_pinned_ca_survives_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::with(with_tls(dir.path())).await;
     let fingerprint = world.ca_fingerprint.clone().unwrap();
@@ -67,7 +67,7 @@ async fn tls_is_on_and_the_pinned_authority_outlives_a_restart() {
 async fn a_second_server_on_the_same_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let error = App::build(checked(settings(dir.path()))).await.unwrap_err();
+    let error = App::build(validated_config(settings(dir.path()))).await.unwrap_err();
     assert!(matches!(error, BuildError::InUse(_)), "{error}");
     assert!(error.to_string().starts_with("--data-dir: another muster server is running on "), "{error}");
     world.stop().await;
@@ -75,13 +75,13 @@ async fn a_second_server_on_the_same_directory_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_its_key_file_a_server_does_not_start_and_makes_no_new_key() {
+async fn missing_key_file_prevents_start_and_is_not_regenerated() {
     let dir = tempfile::tempdir().unwrap();
     World::with(with_tls(dir.path())).await.stop().await;
     let key = dir.path().join("master.key");
     let elsewhere = dir.path().join("elsewhere.key");
     std::fs::rename(&key, &elsewhere).unwrap();
-    let error = App::build(checked(with_tls(dir.path()))).await.unwrap_err().to_string();
+    let error = App::build(validated_config(with_tls(dir.path()))).await.unwrap_err().to_string();
     assert!(error.contains("master.key is missing") && error.contains("--key-file"), "{error}");
     assert!(!key.exists());
     let raw = RawConfig { key_file: Some(elsewhere), ..with_tls(dir.path()) };
@@ -89,7 +89,7 @@ async fn without_its_key_file_a_server_does_not_start_and_makes_no_new_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reset_login_ends_the_sessions_of_a_running_server_and_the_old_password() {
+async fn login_reset_revokes_sessions_and_the_old_password_on_a_running_server() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let admin = world.admin().await;
@@ -105,29 +105,29 @@ async fn a_reset_login_ends_the_sessions_of_a_running_server_and_the_old_passwor
         password: world.first.admin_password.clone().unwrap(),
         want_token: false,
     };
-    assert_eq!(world.stranger().login(&old).await.unwrap_err().status(), Some(401));
-    let nobody = control_plane::admin::reset_login(
+    assert_eq!(world.anonymous_client().login(&old).await.unwrap_err().status(), Some(401));
+    let unknown_user = control_plane::admin::reset_login(
         &control_plane::config::Storage::local(dir.path()),
         Some("nobody"),
         "0",
     )
     .await
     .unwrap_err();
-    assert_eq!(nobody.to_string(), "user nobody not found");
+    assert_eq!(unknown_user.to_string(), "user nobody not found");
     world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_that_others_use_is_not_taken_over() {
+async fn shared_data_directory_is_rejected() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
     let set = |bits| std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(bits)).unwrap();
     std::fs::write(dir.path().join("of-another-program"), "x").unwrap();
     set(0o1777);
-    let error = App::build(checked(settings(dir.path()))).await.unwrap_err().to_string();
+    let error = App::build(validated_config(settings(dir.path()))).await.unwrap_err().to_string();
     assert!(error.starts_with("--data-dir: ") && error.contains("chmod 700"), "{error}");
     assert_eq!(std::fs::metadata(dir.path()).unwrap().mode() & 0o7777, 0o1777);
-    // An empty one is made ours, also when it is the root of a volume; so is one that was ours before.
+    // An empty directory is accepted, even if it is the root of a volume, and so is an existing data directory.
     std::fs::remove_file(dir.path().join("of-another-program")).unwrap();
     std::fs::create_dir(dir.path().join("lost+found")).unwrap();
     World::start(dir.path()).await.stop().await;

@@ -3,17 +3,17 @@
 use api::streams::StreamRequest;
 use serde_json::json;
 
-use crate::hosts::{Api, deployed};
+use crate::hosts::{Api, deploy_ok};
 use crate::world::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_is_refused_with_its_cause_and_a_host_of_protocol_1_0_stays_connected() {
+async fn stream_errors_name_their_cause_and_a_protocol_1_0_host_stays_connected() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, admin) = (Api::of(&world).await, world.admin().await);
+    let (api, admin) = (Api::admin(&world).await, world.admin().await);
     let (_, _, host) = api.live_host("old").await;
-    deployed(&api, "services: {web: {image: 'web:1'}}").await;
-    let refusal = async |service: &str, request| {
+    deploy_ok(&api, "services: {web: {image: 'web:1'}}").await;
+    let open_error = async |service: &str, request| {
         let request: StreamRequest = serde_json::from_value(request).unwrap();
         let error = admin.open_stream("shop", service, &request).await.err().unwrap();
         (error.status().unwrap(), error.to_string())
@@ -29,13 +29,13 @@ async fn a_stream_is_refused_with_its_cause_and_a_host_of_protocol_1_0_stays_con
         ("db", json!({ "type": "exec" }), 404, "no service shop/db"),
     ];
     for (service, request, status, text) in cases {
-        let (got, message) = refusal(service, request).await;
-        assert!(got == status && message.contains(text), "{got}: {message}");
+        let (actual, message) = open_error(service, request).await;
+        assert!(actual == status && message.contains(text), "{actual}: {message}");
     }
     assert!(!host.task.is_finished());
-    api.gone("old", host).await;
+    api.disconnect("old", host).await;
     assert_eq!(
-        refusal("web", json!({ "type": "exec" })).await,
+        open_error("web", json!({ "type": "exec" })).await,
         (503, "host old is not connected".to_owned())
     );
     world.stop().await;

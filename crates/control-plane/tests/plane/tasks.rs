@@ -1,11 +1,11 @@
-//! The server's side of builds: requests are repeated until a result with its whole log is stored.
+//! Server side of builds: requests are repeated until a result and its complete log are stored.
 
-use host_proto::join::JoinAnswer;
+use host_proto::join::JoinResponse;
 use host_proto::task::{Build, Outcome, Status, TaskLog, TaskResult};
 use host_proto::{Secret, ToAgent, ToServer};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use testkit::{Machine, Opening, SimHost, found};
+use testkit::{HelloOptions, Machine, SimHost, until_some};
 
 use crate::hosts::Api;
 use crate::world::World;
@@ -17,19 +17,24 @@ fn request(context: &str, ids: &[&str]) -> Option<Value> {
 
 const GIT: &str = "https://git.example/shop.git";
 
-async fn connect(world: &World, name: &str, joined: &JoinAnswer, session_secret: Option<Secret>) -> SimHost {
+async fn connect(
+    world: &World,
+    name: &str,
+    joined: &JoinResponse,
+    session_secret: Option<Secret>,
+) -> SimHost {
     let features = ["builds", "jobs"].map(str::to_owned).to_vec();
-    let opening = Opening { features, session_secret, ..Opening::default() };
+    let opening = HelloOptions { features, session_secret, ..HelloOptions::default() };
     SimHost::connect(world.console, joined.host_token.expose(), &Machine::named(name), opening).await
 }
 
-/// Obeys everything up to the next message about a task.
+/// Handles frames until the next task message, and returns it.
 async fn next_task_message(host: &mut SimHost) -> ToAgent {
     loop {
         let frame = host.next().await.unwrap();
         match frame.body {
             ToAgent::Build(_) | ToAgent::BuildCancel(_) | ToAgent::ResultAck(_) => return frame.body,
-            _ => host.obey(frame).await,
+            _ => host.handle(frame).await,
         }
     }
 }
@@ -45,7 +50,7 @@ async fn next_build(host: &mut SimHost) -> Build {
 async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_whole_log_and_the_result() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let (joined, other) = (api.join(&Machine::named("h1")).await, api.join(&Machine::named("h2")).await);
     let (status, refused) = api.call("POST", "/projects/shop/builds", request(GIT, &[])).await;
     assert!(
@@ -57,7 +62,7 @@ async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_
         Some(api.call("POST", "/projects/shop/builds", request(GIT, &[])).await)
             .filter(|it| it.0.is_success())
     };
-    found("a builder", start).await;
+    until_some("a builder", start).await;
     let Build { id, log_offset: 0, .. } = next_build(&mut host).await else { panic!("the log begins at 0") };
     let log =
         |offset, text: &str| ToServer::BuildLog(TaskLog { id: id.clone(), offset, text: text.to_owned() });
@@ -65,24 +70,24 @@ async fn req_1_req_12_a_build_is_requested_until_its_own_host_has_delivered_the_
     let (status, early) = api.call("POST", "/projects/shop/deployments", request(GIT, &[id.as_str()])).await;
     assert!(status == StatusCode::CONFLICT && early.to_string().contains("not built"), "{early}");
 
-    let mut stranger = connect(&world, "h2", &other, None).await;
-    while stranger.seen.lock().unwrap().states.is_empty() {
-        let frame = stranger.next().await.unwrap();
-        stranger.obey(frame).await;
+    let mut other_host = connect(&world, "h2", &other, None).await;
+    while other_host.state.lock().unwrap().states.is_empty() {
+        let frame = other_host.next().await.unwrap();
+        other_host.handle(frame).await;
     }
-    stranger.say(log(0, "forged")).await;
-    stranger.say(result(0, Outcome::default())).await;
-    assert!(matches!(next_task_message(&mut stranger).await, ToAgent::ResultAck(_)));
+    other_host.send(log(0, "forged")).await;
+    other_host.send(result(0, Outcome::default())).await;
+    assert!(matches!(next_task_message(&mut other_host).await, ToAgent::ResultAck(_)));
 
-    // The second piece is lost, so the result is not accepted yet.
+    // The second log chunk is lost, so the result is not accepted yet.
     for message in [log(0, "one\n"), log(8, "three\n"), result(14, Outcome::failed("no"))] {
-        host.say(message).await;
+        host.send(message).await;
     }
     assert_eq!(next_build(&mut host).await.log_offset, 4);
     let mut host = connect(&world, "h1", &joined, host.session_secret.clone()).await;
     assert_eq!(next_build(&mut host).await.log_offset, 4, "a new connection gets the request too");
     for message in [log(0, "one\ntwo\n"), log(8, "three\n"), result(14, Outcome::failed("no"))] {
-        host.say(message).await;
+        host.send(message).await;
     }
     while !matches!(next_task_message(&mut host).await, ToAgent::ResultAck(_)) {}
     let (_, read) = api.call("GET", &format!("/tasks/{id}/log?offset=2"), None).await;
@@ -100,12 +105,12 @@ async fn mixed_fleet(world: &World, api: &Api<'_>) -> Vec<(&'static str, &'stati
         let machine = Machine::named(name);
         let facts = Some(host_proto::message::Facts { arch: arch.to_owned(), ..machine.facts() });
         let features = ["builds", "jobs"].map(str::to_owned).to_vec();
-        let opening = Opening { features, facts, ..Opening::default() };
+        let opening = HelloOptions { features, facts, ..HelloOptions::default() };
         let token = api.join(&machine).await.host_token;
         let mut host = SimHost::connect(world.console, token.expose(), &machine, opening).await;
-        while host.seen.lock().unwrap().states.is_empty() {
+        while host.state.lock().unwrap().states.is_empty() {
             let frame = host.next().await.unwrap();
-            host.obey(frame).await;
+            host.handle(frame).await;
         }
         hosts.push((name, platform, host));
     }
@@ -116,7 +121,7 @@ async fn mixed_fleet(world: &World, api: &Api<'_>) -> Vec<(&'static str, &'stati
 async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_platform() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let mut hosts = mixed_fleet(&world, &api).await;
     let mut ids = Vec::new();
     for (name, platform, host) in &mut hosts {
@@ -137,7 +142,7 @@ async fn an_image_is_built_for_the_platform_of_its_host_and_on_a_host_of_that_pl
 async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_runs_its_own() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let hosts = mixed_fleet(&world, &api).await;
     let text = format!(
         "x-muster: {{build: {{registry: r.example/acme}}}}\nservices:\n  \
@@ -158,24 +163,24 @@ async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_ru
         let digest = format!("sha256:{}", name[1..].repeat(64));
         let outcome =
             Outcome { status: Status::Succeeded, digest: Some(digest.clone()), ..Outcome::default() };
-        host.say(ToServer::BuildResult(TaskResult { id: id.clone(), log_size: 0, outcome })).await;
+        host.send(ToServer::BuildResult(TaskResult { id: id.clone(), log_size: 0, outcome })).await;
         while !matches!(next_task_message(&mut host).await, ToAgent::ResultAck(_)) {}
         ids.push(id.to_string());
-        running.push((digest, host.seen.clone(), tokio::spawn(host.live())));
+        running.push((digest, host.state.clone(), tokio::spawn(host.run())));
     }
-    let (status, begun) = api.call("POST", "/projects/shop/deployments", body(&ids)).await;
-    assert_eq!(status, StatusCode::CREATED, "{begun}");
-    assert_eq!(api.outcome(&begun["id"]).await.state, "done");
+    let (status, deployment) = api.call("POST", "/projects/shop/deployments", body(&ids)).await;
+    assert_eq!(status, StatusCode::CREATED, "{deployment}");
+    assert_eq!(api.outcome(&deployment["id"]).await.state, "done");
     for ((digest, seen, _), count) in running.iter().zip([1, 2]) {
         let replicas = seen.lock().unwrap().last().replicas.clone();
         let images: Vec<_> = replicas.into_iter().map(|it| (it.image.reference, it.image.digest)).collect();
         assert_eq!(images, vec![(format!("r.example/acme/shop-web@{digest}"), Some(digest.clone())); count]);
     }
     // A remote context is otherwise built again unless the request names its build.
-    let again = Some(json!({"redeploy": {}}));
-    assert_eq!(api.call("POST", "/projects/shop/builds", again.clone()).await.1["items"], json!([]));
-    assert_eq!(api.call("POST", "/projects/shop/deployments", again).await.0, StatusCode::NO_CONTENT);
-    // The finished build of a host that is away stays in use, so nothing is replaced.
+    let redeploy = Some(json!({"redeploy": {}}));
+    assert_eq!(api.call("POST", "/projects/shop/builds", redeploy.clone()).await.1["items"], json!([]));
+    assert_eq!(api.call("POST", "/projects/shop/deployments", redeploy).await.0, StatusCode::NO_CONTENT);
+    // The finished build of an offline host stays in use, so nothing is replaced.
     running[1].2.abort();
     testkit::until_async("the end", async || api.host("h2").await.address.is_none()).await;
     assert_eq!(api.call("POST", "/projects/shop/deployments", body(&ids)).await.0, StatusCode::NO_CONTENT);
@@ -186,7 +191,7 @@ async fn a_service_on_a_mixed_fleet_is_built_for_each_platform_and_every_host_ru
 async fn only_the_platforms_that_a_service_can_run_on_are_built() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _hosts = mixed_fleet(&world, &api).await;
     let (amd, arm, both) = ("linux/amd64", "linux/arm64", "platforms: [linux/amd64, linux/arm64]");
     for (builder, build, service, expected) in [

@@ -1,15 +1,15 @@
-//! The server as the destination of own metrics: the offer, who may send what, and the pipeline graph. The gate itself
-//! is tested on a virtual clock in `model`, and with real Collectors in interop/tests/test_rollouts.py.
+//! The server as the destination of agents' own metrics: the offer, authorization, and the pipeline graph. The gate
+//! itself is tested on a virtual clock in `model`, and with real Collectors in interop/tests/test_rollouts.py.
 
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use opentelemetry_proto::tonic::metrics::v1 as otlp;
 use serde_json::{Value, json};
-use testkit::found;
 use testkit::raw::Connection;
+use testkit::until_some;
 
 use crate::configs::{config, revise};
-use crate::fleet::first;
+use crate::fleet::first_admin;
 use crate::offers::{Poller, assign, until_state};
 use crate::rollout_gates::set_health;
 use crate::world::{World, uid};
@@ -22,11 +22,11 @@ service: {pipelines: {logs: {receivers: [otlp], exporters: [otlp/a]}}}
 
 /// An export in which `otlp/a` has sent 500 log records in its first 10 seconds.
 fn export() -> Vec<u8> {
-    counted("otelcol_exporter_sent_log_records", 1)
+    counter_export("otelcol_exporter_sent_log_records", 1)
 }
 
 /// An export in which a counter of `otlp/a` has risen by 500 in each of its 10-second intervals.
-pub(crate) fn counted(name: &str, intervals: u32) -> Vec<u8> {
+pub(crate) fn counter_export(name: &str, intervals: u32) -> Vec<u8> {
     let id = AnyValue { value: Some(any_value::Value::StringValue("otlp/a".into())) };
     let point = otlp::NumberDataPoint {
         attributes: vec![KeyValue { key: "exporter".into(), value: Some(id), ..Default::default() }],
@@ -44,7 +44,7 @@ pub(crate) fn counted(name: &str, intervals: u32) -> Vec<u8> {
 }
 
 pub(crate) async fn own_metrics(agent: &mut Poller) -> wire::TelemetryConnectionSettings {
-    let offer = found("an offer", async || agent.poll().await.connection_settings).await;
+    let offer = until_some("an offer", async || agent.poll().await.connection_settings).await;
     let (last_connection_settings_hash, status) =
         (offer.hash, wire::ConnectionSettingsStatuses::Applied.into());
     let status =
@@ -58,14 +58,14 @@ pub(crate) async fn own_metrics(agent: &mut Poller) -> wire::TelemetryConnection
 pub(crate) async fn own_metrics_need_the_agents_own_credential_and_feed_its_graph() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     for invalid in [
         json!({ "own_logs": { "this_server": true } }),
         json!({ "own_metrics": { "this_server": true, "endpoint": "http://127.0.0.1/v1/metrics" } }),
     ] {
         assert_eq!(operator.call("PUT", "/connections/metrics", invalid).await.0, 422);
     }
-    operator.done("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
+    operator.call_ok("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
     let assignment = assign(&operator, "connection/metrics", 1, 100).await;
     let mut agent = Poller::new(&world, 1, "amd64", &[Bit::ReportsOwnMetrics]);
     agent.state.effective_config = Some(crate::world::config("", COLLECTOR));
@@ -88,12 +88,12 @@ pub(crate) async fn own_metrics_need_the_agents_own_credential_and_feed_its_grap
     assert_eq!(post(&credential, protobuf, &export[..export.len() - 1]).await, 400);
     assert_eq!(post(&credential, protobuf, b"").await, 200);
     assert_eq!(post(&credential, protobuf, &export).await, 200);
-    let graph = operator.done("GET", &format!("/agents/{}/pipelines", uid(1)), Value::Null).await;
+    let graph = operator.call_ok("GET", &format!("/agents/{}/pipelines", uid(1)), Value::Null).await;
     let logs = &graph["pipelines"][0];
     assert_eq!(logs["exporters"][0]["throughput"]["sent"], 50.0, "{graph}");
     assert!(logs["receivers"][0]["throughput"].is_null() && graph["metrics_at"].is_string(), "{graph}");
 
-    operator.done("DELETE", &assignment, Value::Null).await;
+    operator.call_ok("DELETE", &assignment, Value::Null).await;
     assert_eq!(post(&credential, protobuf, &export).await, 401);
 }
 
@@ -101,14 +101,14 @@ pub(crate) async fn own_metrics_need_the_agents_own_credential_and_feed_its_grap
 async fn connection_settings_are_rolled_back_like_configurations() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let mut agent =
         Poller::new(&world, 1, "amd64", &[Bit::ReportsOwnMetrics, Bit::ReportsConnectionSettingsStatus]);
     agent.poll().await;
-    operator.done("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
+    operator.call_ok("PUT", "/connections/metrics", json!({ "own_metrics": { "this_server": true } })).await;
     let new =
         json!({ "config": "connection/metrics", "selector": "", "strategy": { "on_failure": "rollback" } });
-    operator.done("POST", "/assignments", new).await;
+    operator.call_ok("POST", "/assignments", new).await;
     assert_ne!(own_metrics(&mut agent).await.destination_endpoint, "");
     set_health(&mut agent, false).await;
     assert_eq!(own_metrics(&mut agent).await.destination_endpoint, "");
@@ -119,11 +119,11 @@ async fn connection_settings_are_rolled_back_like_configurations() {
 async fn a_revisions_graph_marks_what_it_changes() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     config(&operator, COLLECTOR).await;
     revise(&operator, &COLLECTOR.replace("endpoint: a", "endpoint: b")).await;
     for (query, change) in [("", json!("changed")), ("?from=0", Value::Null), ("?revision=1", Value::Null)] {
-        let graph = operator.done("GET", &format!("/configs/web/pipelines{query}"), Value::Null).await;
+        let graph = operator.call_ok("GET", &format!("/configs/web/pipelines{query}"), Value::Null).await;
         let logs = &graph["pipelines"][0];
         assert_eq!(
             [&logs["exporters"][0]["change"], &logs["receivers"][0]["change"]],

@@ -17,13 +17,13 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use serde_json::{Value, from_value, json};
-use testkit::found;
 use testkit::raw::{Connection, Response};
+use testkit::until_some;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::world::{World, full, settings, uid};
+use crate::world::{World, full_report, settings, uid};
 
 struct Server {
     world: World,
@@ -75,9 +75,10 @@ impl Server {
         assert_eq!(self.admin.decide_trust(&decision).await.unwrap().changed, 1, "{action}");
     }
 
-    async fn when(&self, number: u8, holds: impl Fn(&AgentTrust) -> bool) -> AgentTrust {
+    async fn when(&self, number: u8, predicate: impl Fn(&AgentTrust) -> bool) -> AgentTrust {
         let uid = uid(number).to_string();
-        found("the agent's record", async || self.admin.agent_trust(&uid).await.ok().filter(&holds)).await
+        until_some("the agent's record", async || self.admin.agent_trust(&uid).await.ok().filter(&predicate))
+            .await
     }
 
     /// An agent with the enrolment token.
@@ -85,7 +86,7 @@ impl Server {
         Agent { authorization: Some(self.bearer.clone()), ..Agent::anonymous(number) }
     }
 
-    /// Switches an agent to the credential that it is offered, and waits until the server has noticed.
+    /// Switches an agent to its offered credential and waits until the server has recorded that.
     async fn register(&self, number: u8, mut agent: Agent) -> Agent {
         let offer = agent.offer(self).await;
         let mut agent = agent.with(&offer);
@@ -106,7 +107,7 @@ struct Agent {
 
 impl Agent {
     fn anonymous(number: u8) -> Self {
-        let mut report = full(number);
+        let mut report = full_report(number);
         report.capabilities |= Bit::AcceptsRemoteConfig as u64 | Bit::AcceptsOpAmpConnectionSettings as u64;
         Self { report, authorization: None, certificate: None, key: Vec::new() }
     }
@@ -151,22 +152,23 @@ impl Agent {
     async fn poll(&mut self, server: &Server) -> Response {
         let response = self.connect(server).await.exchange(&self.headers(), &self.report).await;
         self.report.sequence_num += 1;
-        (self.report.connection_settings_request, self.report.custom_message) = (None, None);
+        self.report.connection_settings_request = None;
+        self.report.custom_message = None;
         response
     }
 
-    async fn ask(&mut self, server: &Server) -> ServerToAgent {
+    async fn exchange(&mut self, server: &Server) -> ServerToAgent {
         let response = self.poll(server).await;
         assert_eq!(response.status, 200, "{}", response.text());
         response.message()
     }
 
     async fn offer(&mut self, server: &Server) -> OpAmpConnectionSettings {
-        found("an offer", async || self.ask(server).await.connection_settings?.opamp).await
+        until_some("an offer", async || self.exchange(server).await.connection_settings?.opamp).await
     }
 
-    async fn gets_nothing(&mut self, server: &Server) {
-        let reply = self.ask(server).await;
+    async fn assert_no_offers(&mut self, server: &Server) {
+        let reply = self.exchange(server).await;
         assert_eq!(
             (reply.remote_config, reply.connection_settings, reply.packages_available),
             (None, None, None)

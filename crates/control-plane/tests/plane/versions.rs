@@ -1,20 +1,20 @@
-//! If-Match: a change that is meant for another version is refused, by every operation that compares versions and by
-//! every one that has none to compare.
+//! `If-Match`: a write with a mismatched version is rejected, both by operations that compare versions and by those
+//! that have no version.
 
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};
 use testkit::Operator;
 
-use crate::fleet::{agent, first};
+use crate::fleet::{agent, first_admin};
 use crate::world::World;
 
-/// An assignment that waits for nobody, a configuration, an agent and a user. Their paths by what the document calls
-/// the variable parts.
-async fn things(world: &World, operator: &Operator) -> Vec<(&'static str, String)> {
+/// Creates an assignment that matches no agent, a configuration and a user. Returns their paths and an agent's, keyed
+/// by OpenAPI path template.
+async fn create_resources(world: &World, operator: &Operator) -> Vec<(&'static str, String)> {
     let files = json!([{ "name": "a.txt", "body": "a" }]);
-    operator.done("POST", "/configs", json!({ "name": "web", "files": files })).await;
+    operator.call_ok("POST", "/configs", json!({ "name": "web", "files": files })).await;
     let body = json!({ "config": "web", "selector": "a=b" });
-    let assignment = operator.done("POST", "/assignments", body).await["id"].as_str().unwrap().to_owned();
+    let assignment = operator.call_ok("POST", "/assignments", body).await["id"].as_str().unwrap().to_owned();
     world.user(&world.admin().await, "ann", "viewer").await;
     vec![
         ("/assignments/{id}", format!("/assignments/{assignment}")),
@@ -25,7 +25,7 @@ async fn things(world: &World, operator: &Operator) -> Vec<(&'static str, String
     ]
 }
 
-/// A body that the operation takes.
+/// Returns a valid request body for the operation.
 fn body(path: &str, method: &str) -> Value {
     match (method, path) {
         ("PATCH", "/configs/{name}") => json!({ "description": "other" }),
@@ -43,27 +43,27 @@ fn body(path: &str, method: &str) -> Value {
 async fn no_write_ignores_if_match() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let _agent = agent(&world, &world.token(), 1);
-    operator.when("the agent", "/overview", |seen| seen["agents"]["connected"] == 1).await;
-    let things = things(&world, &operator).await;
+    operator.poll_until("the agent", "/overview", |overview| overview["agents"]["connected"] == 1).await;
+    let resources = create_resources(&world, &operator).await;
     let token = world.session("admin", &world.first.admin_password.clone().unwrap()).await;
     let client = Client::new();
-    let document = operator.done("GET", "/openapi.json", Value::Null).await;
+    let document = operator.call_ok("GET", "/openapi.json", Value::Null).await;
     let mut compared = 0;
     for (path, item) in document["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap().iter().filter(|(method, _)| *method != "get") {
             let method = method.to_uppercase();
             let path = path.strip_prefix("/api/v1").unwrap();
-            let real = things.iter().fold(path.to_owned(), |path, (from, to)| path.replace(from, to));
+            let real = resources.iter().fold(path.to_owned(), |path, (from, to)| path.replace(from, to));
             let url = format!("{}/api/v1{real}", world.url());
             let request = client.request(Method::try_from(method.as_str()).unwrap(), url);
             let request = request.bearer_auth(&token).header("if-match", "\"999999\"");
-            let answer = request.json(&body(path, &method)).send().await.unwrap();
-            // There is no host here whose version could differ.
+            let response = request.json(&body(path, &method)).send().await.unwrap();
+            // This test has no host, so there is no version to mismatch.
             let is_host = (method.as_str(), path) == ("PATCH", "/hosts/{host}");
             let expected = if is_host { StatusCode::NOT_FOUND } else { StatusCode::PRECONDITION_FAILED };
-            assert_eq!(answer.status(), expected, "{method} {path}");
+            assert_eq!(response.status(), expected, "{method} {path}");
             let parameters = operation["parameters"].as_array();
             compared +=
                 usize::from(parameters.is_some_and(|all| all.iter().any(|one| one["name"] == "if-match")));
@@ -74,20 +74,20 @@ async fn no_write_ignores_if_match() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn labels_and_revisions_are_changed_for_the_version_that_was_read() {
+async fn labels_and_revisions_change_only_with_a_matching_etag() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let operator = first(&world).await;
+    let operator = first_admin(&world).await;
     let _agent = agent(&world, &world.token(), 1);
-    operator.when("the agent", "/overview", |seen| seen["agents"]["connected"] == 1).await;
+    operator.poll_until("the agent", "/overview", |overview| overview["agents"]["connected"] == 1).await;
     let files = |body: &str| json!({ "name": "web", "files": [{ "name": "a.txt", "body": body }] });
-    operator.done("POST", "/configs", files("1")).await;
+    operator.call_ok("POST", "/configs", files("1")).await;
     let token = world.session("admin", &world.first.admin_password.clone().unwrap()).await;
     let client = Client::new();
     let url = |path: &str| format!("{}/api/v1{path}", world.url());
     let tag = async |path: &str| {
-        let answer = client.get(url(path)).bearer_auth(&token).send().await.unwrap();
-        answer.headers()["etag"].to_str().unwrap().to_owned()
+        let response = client.get(url(path)).bearer_auth(&token).send().await.unwrap();
+        response.headers()["etag"].to_str().unwrap().to_owned()
     };
     let send = async |method: Method, path: &str, tag: &str, body: Value| {
         let request = client.request(method, url(path)).bearer_auth(&token).header("if-match", tag);
@@ -95,13 +95,13 @@ async fn labels_and_revisions_are_changed_for_the_version_that_was_read() {
     };
     let labels = format!("/agents/{}/labels", testkit::obedient::uid(1));
     let empty = tag(&labels).await;
-    let answer = send(Method::PUT, &labels, &empty, json!({ "labels": { "a": "1" } })).await;
-    assert_eq!(answer.status(), StatusCode::OK);
-    assert_eq!(answer.headers()["etag"].to_str().unwrap(), tag(&labels).await);
+    let response = send(Method::PUT, &labels, &empty, json!({ "labels": { "a": "1" } })).await;
+    assert_eq!(response.status(), StatusCode::OK);
+    assert_eq!(response.headers()["etag"].to_str().unwrap(), tag(&labels).await);
     let stale = send(Method::PUT, &labels, &empty, json!({ "labels": { "a": "2" } })).await;
     assert_eq!(stale.status(), StatusCode::PRECONDITION_FAILED);
-    let known = operator.done("GET", &labels, Value::Null).await;
-    assert_eq!(known, json!({ "labels": { "a": "1" } }), "what was refused changed nothing");
+    let current = operator.call_ok("GET", &labels, Value::Null).await;
+    assert_eq!(current, json!({ "labels": { "a": "1" } }), "what was refused changed nothing");
 
     let read = tag("/configs/web").await;
     let revise = async |body: &str| {

@@ -14,7 +14,7 @@ use host_proto::message::{CertFailed, CertFailure, Facts};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use testkit::{Fate, Machine, Opening, SimHost, found, soon};
+use testkit::{HelloOptions, ImageBehavior, Machine, SimHost, until_some, with_deadline};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -81,8 +81,9 @@ impl Receiver {
                 let request = Request::read(&mut stream).await;
                 let status = this.status.load(SeqCst);
                 this.requests.lock().unwrap().extend(request);
-                let answer = format!("HTTP/1.1 {status} X\r\nlocation: /moved\r\ncontent-length: 0\r\n\r\n");
-                drop(stream.write_all(answer.as_bytes()).await);
+                let response =
+                    format!("HTTP/1.1 {status} X\r\nlocation: /moved\r\ncontent-length: 0\r\n\r\n");
+                drop(stream.write_all(response.as_bytes()).await);
             }
         });
         receiver
@@ -101,7 +102,7 @@ impl Receiver {
     }
 
     async fn event(&self, kind: &str) -> Request {
-        found(kind, async || self.received().into_iter().find(|it| it.json()["type"] == kind)).await
+        until_some(kind, async || self.received().into_iter().find(|it| it.json()["type"] == kind)).await
     }
 }
 
@@ -109,18 +110,22 @@ impl Receiver {
 async fn a_failed_deployment_is_signed_and_retried_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, password) = (Api::of(&world).await, world.first.admin_password.clone().unwrap());
+    let (api, password) = (Api::admin(&world).await, world.first.admin_password.clone().unwrap());
     let (receiver, other) = (Receiver::start(503).await, Receiver::start(200).await);
     let secret = receiver.subscribe(&api, "ops", &["deployment.failed"]).await;
     let other_secret = other.subscribe(&api, "backups", &["backup.failed"]).await;
     let (_, _, host) = api.live_host("h1").await;
-    host.seen.lock().unwrap().fates.insert("docker.io/library/web:1".to_owned(), Fate::NoImage);
-    let (_, begun) = api.deploy("services: {web: {image: 'web:1'}}").await;
+    host.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/web:1".to_owned(), ImageBehavior::NoImage);
+    let (_, deployment) = api.deploy("services: {web: {image: 'web:1'}}").await;
 
     let first = receiver.event("deployment.failed").await;
     assert!(first.is_signed_with(&secret) && !first.is_signed_with(&other_secret), "{first:?}");
     let body = first.json();
-    assert_eq!((&body["data"]["project"], &body["data"]["deployment"]), (&json!("shop"), &begun["id"]));
+    assert_eq!((&body["data"]["project"], &body["data"]["deployment"]), (&json!("shop"), &deployment["id"]));
     assert!(body["text"].as_str().unwrap().contains("of shop failed"), "{body}");
     world.stop().await;
 
@@ -132,7 +137,8 @@ async fn a_failed_deployment_is_signed_and_retried_across_a_restart() {
         all.iter().all(|it| it.state == "delivered").then_some(all)
     };
     let all =
-        testkit::within(std::time::Duration::from_mins(2), "the retry", testkit::look_for(delivered)).await;
+        testkit::within(std::time::Duration::from_mins(2), "the retry", testkit::poll_until_some(delivered))
+            .await;
     let last = receiver.received().pop().unwrap();
     assert_eq!((all.len(), all[0].status, &all[0].id), (1, Some(204), &first.headers["webhook-id"]));
     assert!(last.is_signed_with(&secret) && last.headers["webhook-id"] == all[0].id, "{last:?}");
@@ -144,26 +150,27 @@ async fn a_failed_deployment_is_signed_and_retried_across_a_restart() {
 async fn a_failed_certificate_and_an_offline_host_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::with(RawConfig { host_offline_after: "5s".to_owned(), ..settings(dir.path()) }).await;
-    let (api, receiver) = (Api::of(&world).await, Receiver::start(200).await);
+    let (api, receiver) = (Api::admin(&world).await, Receiver::start(200).await);
     receiver.subscribe(&api, "all", &[]).await;
     api.call("PATCH", "/ingress", Some(json!({"acme_directory": "https://ca.invalid/dir"}))).await;
     let machine = Machine::named("h1");
     let token = api.join(&machine).await.host_token;
-    let opening = Opening { facts: Some(Facts { ingress: true, ..machine.facts() }), ..Opening::default() };
+    let opening =
+        HelloOptions { facts: Some(Facts { ingress: true, ..machine.facts() }), ..HelloOptions::default() };
     let mut host = SimHost::connect(world.console, token.expose(), &machine, opening).await;
     let host = tokio::spawn(async move {
         while let Ok(frame) = host.next().await {
-            host.obey(frame).await;
-            let state = host.seen.lock().unwrap().states.last().cloned();
+            host.handle(frame).await;
+            let state = host.state.lock().unwrap().states.last().cloned();
             if let Some(order) = state.and_then(|it| it.ingress?.acme?.orders.pop()) {
                 let (code, message) = (CertFailure::CaError, "CAA forbids it".to_owned());
                 let failure = CertFailed { cert_id: order.cert_id, code, message, retry_after_ms: 0 };
-                host.say(ToServer::CertFailed(failure)).await;
+                host.send(ToServer::CertFailed(failure)).await;
             }
         }
     });
     let compose = "services: {web: {image: 'web:1', expose: [3000], x-muster: {domains: shop.test}}}";
-    found("a deployment", async || api.deploy(compose).await.0.is_success().then_some(())).await;
+    until_some("a deployment", async || api.deploy(compose).await.0.is_success().then_some(())).await;
 
     let data = receiver.event("certificate.failed").await.json()["data"].take();
     assert_eq!(data, json!({"domain": "shop.test", "reason": "CAA forbids it"}));
@@ -173,12 +180,12 @@ async fn a_failed_certificate_and_an_offline_host_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_test_follows_no_redirect_and_the_url_stays_secret() {
+async fn webhook_test_follows_no_redirect_and_the_url_stays_secret() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, admin, receiver) = (Api::of(&world).await, world.admin().await, Receiver::start(307).await);
+    let (api, admin, receiver) = (Api::admin(&world).await, world.admin().await, Receiver::start(307).await);
     let secret = receiver.subscribe(&api, "ops", &[]).await;
-    for (name, url, event, status, word) in [
+    for (name, url, event, status, expected_detail) in [
         ("ops", &*receiver.url, "host.offline", 409, "already exists"),
         ("a b", &receiver.url, "host.offline", 422, "letters"),
         ("new", "ftp://127.0.0.1/", "host.offline", 422, "https://"),
@@ -186,10 +193,10 @@ async fn a_test_follows_no_redirect_and_the_url_stays_secret() {
     ] {
         let (got, body) =
             api.call("POST", "/webhooks", Some(json!({"name": name, "url": url, "events": [event]}))).await;
-        assert!(got == status && body["detail"].as_str().unwrap().contains(word), "{got} {body}");
+        assert!(got == status && body["detail"].as_str().unwrap().contains(expected_detail), "{got} {body}");
     }
 
-    let redirected = soon("a test", admin.test_webhook("ops")).await.unwrap();
+    let redirected = with_deadline("a test", admin.test_webhook("ops")).await.unwrap();
     assert_eq!(
         (&*redirected.state, redirected.status, redirected.next_attempt_at),
         ("failed", Some(307), None)
@@ -221,24 +228,28 @@ async fn a_test_follows_no_redirect_and_the_url_stays_secret() {
 async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agent_holds() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let (api, operator) = (Api::of(&world).await, crate::fleet::first(&world).await);
+    let (api, operator) = (Api::admin(&world).await, crate::fleet::first_admin(&world).await);
     let receiver = Receiver::start(200).await;
     receiver.subscribe(&api, "security", &["agent.revoked", "token.revoked"]).await;
     for name in ["otlp-key", "queue-key"] {
         operator
-            .done("PUT", &format!("/config-secrets/{name}"), json!({ "content": STANDARD.encode("hunter1") }))
+            .call_ok(
+                "PUT",
+                &format!("/config-secrets/{name}"),
+                json!({ "content": STANDARD.encode("hunter1") }),
+            )
             .await;
     }
     let metrics = json!({ "endpoint": "https://otlp.example/hunter2/v1/metrics", "headers": { "api-key": "${secret:otlp-key}" } });
     let logs = json!({ "endpoint": "https://open.example/v1/logs" });
-    operator.done("PUT", "/connections/own", json!({ "own_metrics": metrics, "own_logs": logs })).await;
+    operator.call_ok("PUT", "/connections/own", json!({ "own_metrics": metrics, "own_logs": logs })).await;
     let queue =
         json!({ "endpoint": "queue.example:9093", "other_settings": { "password": "${secret:queue-key}" } });
-    operator.done("PUT", "/connections/other", json!({ "other_connections": { "queue": queue } })).await;
+    operator.call_ok("PUT", "/connections/other", json!({ "other_connections": { "queue": queue } })).await;
     let body = "exporters:\n  debug: {}\n  otlphttp: {endpoint: 'https://ci:hunter3@traces.example:4318'}\n  \
         otlphttp/odd: {endpoint: 'https://hunter4/x@odd.example', headers: {x-team: hunter5}}\n";
     operator
-        .done(
+        .call_ok(
             "POST",
             "/configs",
             json!({ "name": "edge", "files": [{ "name": "agent.yaml", "body": body }] }),
@@ -248,18 +259,18 @@ async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agen
         [("connection/own", ""), ("connection/other", "service.name=agent-2"), ("edge", "")]
     {
         let new = json!({ "config": resource, "selector": selector, "batch_percent": 100, "strategy": { "soak_seconds": 0 } });
-        operator.done("POST", "/assignments", new).await;
+        operator.call_ok("POST", "/assignments", new).await;
     }
     let bits = [Bit::AcceptsRemoteConfig, Bit::ReportsOwnMetrics, Bit::AcceptsOtherConnectionSettings];
     for number in [1, 2] {
         Poller::new(&world, number, "amd64", &bits).poll().await;
         let has_all = |it: &Value| it["items"].as_array().is_some_and(|it| it.len() == usize::from(number));
-        operator.when("its stored state", "/agents?config_state=offered", has_all).await;
-        operator.when("its profiles", &format!("/agents/{}/assignments", uid(number)), has_all).await;
+        operator.poll_until("its stored state", "/agents?config_state=offered", has_all).await;
+        operator.poll_until("its profiles", &format!("/agents/{}/assignments", uid(number)), has_all).await;
     }
 
     operator
-        .done("POST", "/trust/decisions", json!({ "action": "revoke", "agents": [uid(1).to_string()] }))
+        .call_ok("POST", "/trust/decisions", json!({ "action": "revoke", "agents": [uid(1).to_string()] }))
         .await;
     let event = receiver.event("agent.revoked").await.json();
     let expected = json!([
@@ -269,10 +280,10 @@ async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agen
     ]);
     assert_eq!(event["data"], json!({ "agent": uid(1).to_string(), "destinations": expected }));
     assert!(event["text"].as_str().unwrap().ends_with("otlp.example, traces.example:4318."), "{event}");
-    let audit = operator.done("GET", "/audit?action=agent.revoke", Value::Null).await;
+    let audit = operator.call_ok("GET", "/audit?action=agent.revoke", Value::Null).await;
     assert_eq!(audit["items"][0]["after"]["destinations"], expected);
 
-    operator.done("DELETE", "/tokens/1", Value::Null).await;
+    operator.call_ok("DELETE", "/tokens/1", Value::Null).await;
     let mut all = expected.as_array().unwrap().clone();
     all.insert(0, json!({ "resource": "connection/other", "name": "other_connections.queue", "host": "queue.example:9093",
         "secrets": ["queue-key"] }));
@@ -280,7 +291,7 @@ async fn revoke_5_a_revocation_names_the_destinations_whose_credentials_the_agen
         receiver.event("token.revoked").await.json()["data"],
         json!({ "token": "1", "destinations": all })
     );
-    let audit = operator.done("GET", "/audit", Value::Null).await;
+    let audit = operator.call_ok("GET", "/audit", Value::Null).await;
     assert_eq!(audit["items"][0]["after"]["destinations"], json!(all));
     assert!(!format!("{audit} {:?}", receiver.received()).contains("hunter"));
     world.stop().await;

@@ -1,4 +1,4 @@
-//! A server of the test's own, a login for it, and agents as messages.
+//! Test fixtures: a server per test, logged-in clients, and agent message builders.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -15,14 +15,14 @@ use opamp_proto::wire::{
     ComponentHealth, EffectiveConfig, KeyValue, any_value::Value,
 };
 use testkit::raw::Connection;
-use testkit::{found, soon};
+use testkit::{until_some, with_deadline};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// The password of users that a test makes.
+/// Password of users that tests create.
 pub(crate) const PASSWORD: &str = "correct horse";
 
-/// A running server.
+/// A running test server.
 pub(crate) struct World {
     pub(crate) opamp: SocketAddr,
     pub(crate) console: SocketAddr,
@@ -32,13 +32,13 @@ pub(crate) struct World {
     task: JoinHandle<()>,
 }
 
-/// Settings for a server in a directory: no TLS, every change written soon.
+/// Returns test settings for a data directory: loopback ports and no TLS.
 pub(crate) fn settings(dir: &Path) -> RawConfig {
     RawConfig { insecure_http: true, ..RawConfig::new(dir, "127.0.0.1:0", "127.0.0.1:0", "0.0.0-test") }
 }
 
-/// Checks settings and makes writes come soon. `MUSTER_TEST_POSTGRES` moves the server to PostgreSQL.
-pub(crate) fn checked(mut raw: RawConfig) -> Config {
+/// Validates settings and shortens the write-behind interval. `MUSTER_TEST_POSTGRES` switches the server to PostgreSQL.
+pub(crate) fn validated_config(mut raw: RawConfig) -> Config {
     if raw.database_url.is_none()
         && let Some(url) = testkit::postgres::requested_url(&raw.data_dir)
     {
@@ -48,7 +48,8 @@ pub(crate) fn checked(mut raw: RawConfig) -> Config {
         let key = raw.key_file.get_or_insert(raw.data_dir.join("master.key"));
         control_plane::admin::generate_key(key).unwrap();
         raw.database_url = Some(url.into());
-        (raw.cluster_listen, raw.drain_timeout) = ("127.0.0.1:0".to_owned(), Some("0".to_owned()));
+        raw.cluster_listen = "127.0.0.1:0".to_owned();
+        raw.drain_timeout = Some("0".to_owned());
     }
     raw.check().unwrap().with_write_behind(Duration::from_millis(20))
 }
@@ -61,9 +62,9 @@ impl World {
 
     /// Starts a server with these settings.
     pub(crate) async fn with(raw: RawConfig) -> Self {
-        // What reqwest asks for.
+        // reqwest needs a default crypto provider.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-        let config = checked(raw);
+        let config = validated_config(raw);
         let listeners = Listeners::open(&config, 2).unwrap();
         let app = App::build(config).await.unwrap();
         let (opamp, console) = (listeners.opamp_address().unwrap(), listeners.console.local_addr().unwrap());
@@ -74,53 +75,52 @@ impl World {
             let stopped = async { drop(stopped.await) };
             app.serve(listeners, || assert_eq!(ready.send(()), Ok(())), stopped).await.unwrap();
         });
-        soon("the server", is_ready).await.unwrap();
+        with_deadline("the server", is_ready).await.unwrap();
         Self { opamp, console, first, ca_fingerprint, stop: Some(stop), task }
     }
 
-    /// Stops the server in good order.
+    /// Shuts the server down gracefully.
     pub(crate) async fn stop(mut self) {
         drop(self.stop.take());
-        soon("the end of the server", &mut self.task).await.unwrap();
+        with_deadline("the end of the server", &mut self.task).await.unwrap();
     }
 
-    /// The URL of console and API.
+    /// Base URL of the console and API.
     pub(crate) fn url(&self) -> String {
         format!("http://{}", self.console)
     }
 
-    /// The enrolment token of the first start.
+    /// The enrolment token created at first start.
     pub(crate) fn token(&self) -> String {
         self.first.enrolment_token.clone().unwrap()
     }
 
-    /// The Authorization header's value for the token of the first start.
+    /// `Authorization` header value for the initial enrolment token.
     pub(crate) fn bearer(&self) -> String {
         bearer(&self.token())
     }
 
-    /// A client that is not logged in.
-    pub(crate) fn stranger(&self) -> Client {
+    pub(crate) fn anonymous_client(&self) -> Client {
         Client::new(&self.url(), &Trust::System, None).unwrap()
     }
 
-    /// A client that is logged in as the administrator of the first start.
+    /// Returns a client logged in as the initial administrator.
     pub(crate) async fn admin(&self) -> Client {
         self.log_in(&self.first.admin_password.clone().unwrap()).await
     }
 
-    /// A client that is logged in as admin with a password.
+    /// Returns a client logged in as `admin` with `password`.
     pub(crate) async fn log_in(&self, password: &str) -> Client {
-        self.stranger().with_token(Some(self.session("admin", password).await))
+        self.anonymous_client().with_token(Some(self.session("admin", password).await))
     }
 
-    /// The bearer token of a new session.
+    /// Logs in and returns the session's bearer token.
     pub(crate) async fn session(&self, username: &str, password: &str) -> String {
         let login = Login { username: username.to_owned(), password: password.to_owned(), want_token: true };
-        self.stranger().login(&login).await.unwrap().token.unwrap()
+        self.anonymous_client().login(&login).await.unwrap().token.unwrap()
     }
 
-    /// Makes a user with the password [`PASSWORD`]; the bearer token of a session.
+    /// Creates a user with the password `PASSWORD` and returns a session token.
     pub(crate) async fn user(&self, admin: &Client, name: &str, role: &str) -> String {
         let (name, role) = (name.to_owned(), role.to_owned());
         let password = Some(PASSWORD.to_owned());
@@ -128,34 +128,31 @@ impl World {
         self.session(&name, PASSWORD).await
     }
 
-    /// A WebSocket with the token of the first start.
+    /// Opens an OpAMP WebSocket with the initial enrolment token.
     pub(crate) async fn websocket(&self) -> Connection {
         Connection::websocket(self.opamp, &[("authorization", &self.bearer())]).await
     }
 }
 
-/// The Authorization header's value for a token.
 pub(crate) fn bearer(token: &str) -> String {
     format!("Bearer {token}")
 }
 
-/// The instance_uid of a number.
+/// The `instance_uid` of test agent `number`.
 pub(crate) fn uid(number: u8) -> InstanceUid {
     InstanceUid::try_from_slice(&[number; 16]).unwrap()
 }
 
-/// A string attribute.
 pub(crate) fn attribute(key: &str, value: &str) -> KeyValue {
-    typed(key, Value::StringValue(value.to_owned()))
+    typed_attribute(key, Value::StringValue(value.to_owned()))
 }
 
-/// An attribute of any type.
-pub(crate) fn typed(key: &str, value: Value) -> KeyValue {
+pub(crate) fn typed_attribute(key: &str, value: Value) -> KeyValue {
     KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(value) }) }
 }
 
-/// A first report with everything that a small agent has.
-pub(crate) fn full(number: u8) -> AgentToServer {
+/// A full status report of a minimal agent.
+pub(crate) fn full_report(number: u8) -> AgentToServer {
     let bits = [Bit::ReportsStatus, Bit::ReportsHealth, Bit::ReportsEffectiveConfig];
     AgentToServer {
         instance_uid: uid(number).to_bytes(),
@@ -173,11 +170,11 @@ pub(crate) fn full(number: u8) -> AgentToServer {
     }
 }
 
-/// A message that says nothing new.
+/// A message that reports no changes.
 pub(crate) fn heartbeat(number: u8, sequence_num: u64) -> AgentToServer {
     AgentToServer {
         sequence_num,
-        ..AgentToServer { capabilities: full(number).capabilities, ..bare(number) }
+        ..AgentToServer { capabilities: full_report(number).capabilities, ..bare(number) }
     }
 }
 
@@ -196,12 +193,13 @@ pub(crate) fn config(name: &str, body: &str) -> EffectiveConfig {
     EffectiveConfig { config_map: Some(AgentConfigMap { config_map: [(name.to_owned(), file)].into() }) }
 }
 
-/// Reads an agent until it is as it must be: what agents report is written a moment later.
+/// Polls an agent until `predicate` holds, because reports are persisted asynchronously.
 pub(crate) async fn agent_when(
     client: &Client,
     number: u8,
-    what: &str,
-    holds: impl Fn(&AgentDetail) -> bool,
+    description: &str,
+    predicate: impl Fn(&AgentDetail) -> bool,
 ) -> AgentDetail {
-    found(what, async || client.agent(&uid(number).to_string()).await.ok().filter(&holds)).await
+    until_some(description, async || client.agent(&uid(number).to_string()).await.ok().filter(&predicate))
+        .await
 }

@@ -1,5 +1,5 @@
-//! Notes each minute that this server is alive, so that agents which a crash cuts off read as disconnected since
-//! then; and writes when tokens were used last.
+//! Records a server heartbeat every minute, so that agents cut off by a crash show as disconnected from that time. Also
+//! persists the last-use times of tokens.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ pub(crate) async fn run(runtime: Runtime) {
         clock.tick().await;
         let written = async {
             runtime.store.mark_alive(clock::now()).await?;
-            if runtime.store.is_shared() && runtime.census.is_limited() {
+            if runtime.store.is_shared() && runtime.quota.is_limited() {
                 let counts = runtime.store.agent_counts().await?;
-                runtime.census.set(counts.total + counts.replaced);
+                runtime.quota.set(counts.total + counts.replaced);
             }
             runtime.store.touch_credentials(runtime.credentials.take_uses()).await
         };

@@ -1,38 +1,37 @@
-//! What an agent is given and how far it is with it, as the API has it: from memory while it is connected, from the
-//! store otherwise.
+//! An agent's assigned configuration and its state, as API types. Read from memory while the agent is connected, and
+//! from the store otherwise.
 
 use agent_config::ConfigFiles;
 use agent_config::secret::Scrubber;
 use api::agents::{AgentConfig, Drift, Offered};
 use bytes::Bytes;
-use model::{ConfigState, Place};
+use model::{ConfigPlacement, ConfigState};
 use opamp_proto::InstanceUid;
 use store::{RevisionRow, StoredFile};
 
 use super::sessions::Session;
 use crate::configs::Plan;
-use crate::configs::checked;
 use crate::configs::render::masked;
+use crate::configs::to_config_files;
 use crate::opamp::scrub;
 
-/// What was decided about an agent, where memory knows better than the store.
-pub(super) fn place(live: Option<&Session>, stored: Option<Place>) -> Place {
-    live.map(|session| session.place.clone()).or(stored).unwrap_or(Place::UNMANAGED)
+/// Returns an agent's placement, preferring the live session to the store.
+pub(super) fn place(live: Option<&Session>, stored: Option<ConfigPlacement>) -> ConfigPlacement {
+    live.map(|session| session.place.clone()).or(stored).unwrap_or(ConfigPlacement::UNMANAGED)
 }
 
-/// The words for it.
-pub(super) fn of(
+pub(super) fn current(
     plan: &Plan,
     uid: InstanceUid,
     live: Option<&Session>,
-    stored: Option<Place>,
+    stored: Option<ConfigPlacement>,
 ) -> AgentConfig {
-    words(plan, uid, place(live, stored))
+    to_api(plan, uid, place(live, stored))
 }
 
-/// The words for what was decided.
-pub(super) fn words(plan: &Plan, uid: InstanceUid, place: Place) -> AgentConfig {
-    let Place { state, assignment, revision, reason } = place;
+/// Converts a placement to its API representation.
+pub(super) fn to_api(plan: &Plan, uid: InstanceUid, place: ConfigPlacement) -> AgentConfig {
+    let ConfigPlacement { state, assignment, revision, reason } = place;
     let known = revision.and_then(|id| plan.revision(id));
     AgentConfig {
         state: state.as_str().to_owned(),
@@ -45,7 +44,7 @@ pub(super) fn words(plan: &Plan, uid: InstanceUid, place: Place) -> AgentConfig 
     }
 }
 
-/// What is offered, secrets masked, and where the effective configuration differs.
+/// Returns the offer with secrets masked, and the drift of the effective configuration.
 pub(super) fn compare(
     plan: &Plan,
     config: String,
@@ -53,7 +52,7 @@ pub(super) fn compare(
     files: Vec<StoredFile>,
     effective: Option<Bytes>,
 ) -> (Option<Offered>, Option<Vec<Drift>>) {
-    let Ok(files) = checked(&files) else { return (None, None) };
+    let Ok(files) = to_config_files(&files) else { return (None, None) };
     let offered = Offered {
         config,
         revision: row.number,
@@ -77,10 +76,10 @@ pub(super) fn with_drift(
 
 fn differences(scrubber: &Scrubber, files: &ConfigFiles, effective: Bytes) -> Option<Vec<Drift>> {
     let found = scrub::drift(scrubber, files, effective)?;
-    let one = |drift: agent_config::Drift| Drift {
+    let convert = |drift: agent_config::Drift| Drift {
         path: drift.path,
         offered: drift.offered,
         effective: drift.effective,
     };
-    Some(found.into_iter().map(one).collect())
+    Some(found.into_iter().map(convert).collect())
 }

@@ -1,5 +1,5 @@
-//! An agent's page as JSON: every part that it reported, decoded, secrets of its configuration masked (S18). What
-//! an agent sends is text for people and never markup (S38).
+//! Agent details as JSON: every reported part, decoded, with configuration secrets masked (S18). Text from an agent is
+//! always plain text, never markup (S38).
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,8 @@ use serde_json::{Map, Value, json};
 use server_base::clock::rfc3339;
 
 use super::sessions::Session;
-use super::summary::{said, summary};
+use super::summary::{non_empty, summary};
 
-/// The agent's page.
 pub(super) fn detail(row: model::AgentDetail, live: Option<&Session>) -> AgentDetail {
     let model::AgentDetail { summary: head, sequence_num, first_seen, enrolled_at, credential, parts } = row;
     let capabilities = head.capabilities;
@@ -48,7 +47,7 @@ pub(super) fn detail(row: model::AgentDetail, live: Option<&Session>) -> AgentDe
     }
 }
 
-/// A part that cannot be decoded was checked when it came, so this build is older than the one that stored it.
+/// Decodes a part. Parts are validated on receipt, so a failure means that a newer build stored it.
 fn part<M: Message + Default>(parts: &AgentParts, part: Part) -> Option<M> {
     M::decode(parts.get(part)?.clone()).ok()
 }
@@ -68,7 +67,8 @@ fn attributes(list: Vec<model::Attribute>) -> Vec<Attribute> {
         .collect()
 }
 
-/// An attribute's JSON form, secrets masked. Whole numbers are text, since JSON numbers end at 2^53.
+/// Converts an attribute to JSON with secrets masked. Integers become strings, since JSON numbers are only exact up to
+/// 2^53.
 fn attribute_value(key: &str, value: &AttributeValue) -> Value {
     match value {
         AttributeValue::Empty => Value::Null,
@@ -130,8 +130,8 @@ pub(super) fn config_file(name: String, file: wire::AgentConfigFile) -> ConfigFi
             let masked = redact_file(&content_type, text);
             (masked.text, masked.masked > 0, Encoding::Utf8)
         }
-        // A text in another encoding has secrets too. What has none that is found is shown as it is.
-        // Without its zero bytes, UTF-16 reads as ASCII.
+        // Text in other encodings can hold secrets too. Without its zero bytes, UTF-16 reads as ASCII. If no secret is
+        // found, the body is shown unchanged.
         Err(_) => match redact_file(&content_type, &String::from_utf8_lossy(&body).replace('\0', "")) {
             masked if masked.masked > 0 => (masked.text, true, Encoding::Utf8),
             _ => (AttributeValue::Bytes(body).to_string(), false, Encoding::Base64),
@@ -162,12 +162,12 @@ pub(super) fn package_statuses(statuses: wire::PackageStatuses) -> Value {
     json!({
         "packages": packages,
         "all_packages_hash": hex::encode(server_provided_all_packages_hash),
-        "error": said(redact_message(&error_message)),
+        "error": non_empty(redact_message(&error_message)),
     })
 }
 
 fn package_status(status: wire::PackageStatus) -> Value {
-    let word = enum_word::<wire::PackageStatusEnum>(status.status, "PackageStatusEnum_", |known| {
+    let status_name = enum_name::<wire::PackageStatusEnum>(status.status, "PackageStatusEnum_", |known| {
         known.as_str_name()
     });
     let wire::PackageStatus {
@@ -182,12 +182,12 @@ fn package_status(status: wire::PackageStatus) -> Value {
     } = status;
     json!({
         "name": name,
-        "status": word,
-        "agent_has_version": said(agent_has_version),
-        "agent_has_hash": said(hex::encode(agent_has_hash)),
-        "server_offered_version": said(server_offered_version),
-        "server_offered_hash": said(hex::encode(server_offered_hash)),
-        "error": said(redact_message(&error_message)),
+        "status": status_name,
+        "agent_has_version": non_empty(agent_has_version),
+        "agent_has_hash": non_empty(hex::encode(agent_has_hash)),
+        "server_offered_version": non_empty(server_offered_version),
+        "server_offered_hash": non_empty(hex::encode(server_offered_hash)),
+        "error": non_empty(redact_message(&error_message)),
         "download_percent": download_details.as_ref().map(|details| details.download_percent),
         "download_bytes_per_second": download_details.as_ref().map(|details| details.download_bytes_per_second),
     })
@@ -197,9 +197,9 @@ pub(super) fn connection_settings_status(status: wire::ConnectionSettingsStatus)
     let wire::ConnectionSettingsStatus { last_connection_settings_hash, status, error_message } = status;
     let prefix = "ConnectionSettingsStatuses_";
     json!({
-        "hash": said(hex::encode(last_connection_settings_hash)),
-        "status": enum_word::<wire::ConnectionSettingsStatuses>(status, prefix, |known| known.as_str_name()),
-        "error": said(redact_message(&error_message)),
+        "hash": non_empty(hex::encode(last_connection_settings_hash)),
+        "status": enum_name::<wire::ConnectionSettingsStatuses>(status, prefix, |known| known.as_str_name()),
+        "error": non_empty(redact_message(&error_message)),
     })
 }
 
@@ -208,12 +208,12 @@ pub(super) fn remote_config_status(state: RemoteConfigState) -> RemoteConfigStat
     RemoteConfigStatus {
         hash: hex::encode(hash),
         status: status.as_str().to_owned(),
-        error: said(redact_message(&error)),
+        error: non_empty(redact_message(&error)),
     }
 }
 
-/// The word of an enum's number in lower case; the number itself when this build does not know it.
-fn enum_word<E: TryFrom<i32>>(number: i32, prefix: &str, name: fn(&E) -> &'static str) -> String {
+/// Returns the lower-case name of an enum value, or its number if this build does not know it.
+fn enum_name<E: TryFrom<i32>>(number: i32, prefix: &str, name: fn(&E) -> &'static str) -> String {
     match E::try_from(number) {
         Ok(known) => name(&known).trim_start_matches(prefix).to_lowercase(),
         Err(_) => number.to_string(),

@@ -1,4 +1,4 @@
-//! Forgets agents that have been gone for long, and texts that nobody refers to any more.
+//! Removes long-disconnected agents and unreferenced blobs.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use store::StoreError;
 use crate::Runtime;
 
 const PERIOD: Duration = Duration::from_secs(600);
-/// In one transaction, so that agents that report meanwhile do not wait.
-pub(super) const AT_ONCE: u32 = 500;
+/// Maximum rows per transaction, so that concurrent agent reports are not blocked.
+pub(super) const BATCH_SIZE: u32 = 500;
 
 pub(crate) async fn run(runtime: Runtime) {
     tokio::join!(by_setting(&runtime), by_token(&runtime));
@@ -21,11 +21,11 @@ async fn by_setting(runtime: &Runtime) {
     let mut clock = server_base::tasks::every(PERIOD);
     loop {
         clock.tick().await;
-        warn(turn(runtime).await);
+        warn(sweep(runtime).await);
     }
 }
 
-/// Agents could not connect while no server ran, so their time starts with this task at the earliest.
+/// Agents cannot connect while no server runs, so expiry is counted from the start of this task at the earliest.
 async fn by_token(runtime: &Runtime) {
     let since = clock::now();
     loop {
@@ -48,33 +48,39 @@ fn warn(result: Result<(), StoreError>) {
 }
 
 async fn expire_ephemeral(runtime: &Runtime, since: UnixMillis) -> Result<(), StoreError> {
-    while removed(runtime, runtime.store.expire_ephemeral_agents((since, clock::now()), AT_ONCE).await?).await
-    {
-    }
+    while finish_batch(
+        runtime,
+        runtime.store.expire_ephemeral_agents((since, clock::now()), BATCH_SIZE).await?,
+    )
+    .await
+    {}
     Ok(())
 }
 
-/// Whether more may be due.
-async fn removed(runtime: &Runtime, gone: Vec<InstanceUid>) -> bool {
-    if !gone.is_empty() {
+/// Cleans up after a batch of removed agents. Returns whether more may be due.
+async fn finish_batch(runtime: &Runtime, expired: Vec<InstanceUid>) -> bool {
+    if !expired.is_empty() {
         tracing::info!(
-            agents = gone.len(),
+            agents = expired.len(),
             "removed {} agents that were disconnected for too long",
-            gone.len()
+            expired.len()
         );
-        super::forgotten(runtime.server.handler(), &gone).await;
+        super::evict(runtime.server.handler(), &expired).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    gone.len() == AT_ONCE as usize
+    expired.len() == BATCH_SIZE as usize
 }
 
-async fn turn(runtime: &Runtime) -> Result<(), StoreError> {
+async fn sweep(runtime: &Runtime) -> Result<(), StoreError> {
     if let Some(expiry) = runtime.settings.agent_expiry {
-        while removed(runtime, runtime.store.expire_agents(clock::now().before(expiry), AT_ONCE).await?).await
-        {
-        }
+        while finish_batch(
+            runtime,
+            runtime.store.expire_agents(clock::now().before(expiry), BATCH_SIZE).await?,
+        )
+        .await
+        {}
     }
-    while runtime.store.sweep_blobs(AT_ONCE).await? > 0 {
+    while runtime.store.sweep_blobs(BATCH_SIZE).await? > 0 {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Messages between an agent and this server as JSON, for people who look for a fault. Configurations have their secrets
-//! masked (S18); what may hold secrets without a telling name is only said to be there.
+//! Renders captured OpAMP messages as JSON for debugging. Secrets in configurations are masked (S18). Fields that may
+//! hold secrets under arbitrary names are only marked as present.
 
 use std::collections::BTreeMap;
 
@@ -16,31 +16,31 @@ use server_base::clock::rfc3339;
 
 use super::detail;
 use crate::opamp::scrub::Scrub;
-use crate::opamp::{Look, Passed};
+use crate::opamp::{CaptureSnapshot, CapturedMessage};
 
-/// What somebody sees who looks at an agent.
-pub(crate) fn messages(look: Look, scrubber: &Scrubber) -> Messages {
+/// Converts an agent's captured messages to the API type.
+pub(crate) fn messages(capture: CaptureSnapshot, scrubber: &Scrubber) -> Messages {
     Messages {
-        kept_until: rfc3339(look.until),
-        items: look.messages.into_iter().map(|passed| message(passed, scrubber)).collect(),
+        kept_until: rfc3339(capture.until),
+        items: capture.messages.into_iter().map(|captured| message(captured, scrubber)).collect(),
     }
 }
 
-fn message(passed: Passed, scrubber: &Scrubber) -> AgentMessage {
-    let Passed { at, direction, size, bytes } = passed;
-    let (word, body) = match direction {
+fn message(captured: CapturedMessage, scrubber: &Scrubber) -> AgentMessage {
+    let CapturedMessage { at, direction, size, bytes } = captured;
+    let (api_direction, body) = match direction {
         Direction::FromAgent => (MessageDirection::FromAgent, bytes.map(|bytes| from_agent(bytes, scrubber))),
         Direction::ToAgent => (MessageDirection::ToAgent, bytes.map(|bytes| to_agent(bytes, scrubber))),
     };
     AgentMessage {
         at: rfc3339(at),
-        direction: word.into(),
+        direction: api_direction.into(),
         size: u64::try_from(size).unwrap_or(u64::MAX),
         body,
     }
 }
 
-/// Fields by their name; those that are not set are left out.
+/// JSON object builder that omits unset fields.
 struct Fields(Map<String, Value>);
 
 impl Fields {
@@ -51,14 +51,14 @@ impl Fields {
     }
 }
 
-fn broken(error: &impl std::fmt::Display) -> Value {
+fn decode_error(error: &impl std::fmt::Display) -> Value {
     json!({ "cannot be read": error.to_string() })
 }
 
 fn from_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
     let mut message = match wire::AgentToServer::decode(bytes) {
         Ok(message) => message,
-        Err(error) => return broken(&error),
+        Err(error) => return decode_error(&error),
     };
     message.scrub(scrubber);
     let wire::AgentToServer {
@@ -103,7 +103,7 @@ fn from_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
 fn to_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
     let mut message = match wire::ServerToAgent::decode(bytes) {
         Ok(message) => message,
-        Err(error) => return broken(&error),
+        Err(error) => return decode_error(&error),
     };
     message.remote_config.scrub(scrubber);
     let wire::ServerToAgent {
@@ -121,7 +121,7 @@ fn to_agent(bytes: Bytes, scrubber: &Scrubber) -> Value {
     } = message;
     let mut fields = Fields(Map::new());
     fields.put("instance_uid", Some(uid(&instance_uid)));
-    fields.put("error_response", error_response.map(refusal));
+    fields.put("error_response", error_response.map(error_json));
     fields.put("remote_config", remote_config.map(offer));
     fields.put("connection_settings", connection_settings.map(settings));
     fields.put("packages_available", packages_available.map(packages));
@@ -141,7 +141,6 @@ fn uid(bytes: &[u8]) -> String {
     InstanceUid::try_from_slice(bytes).map_or_else(|_| hex::encode(bytes), |uid| uid.to_string())
 }
 
-/// The files of a configuration with secrets masked.
 fn files(map: Option<wire::AgentConfigMap>) -> BTreeMap<String, String> {
     let files = map.unwrap_or_default().config_map.into_iter();
     files.map(|(name, file)| (name.clone(), detail::config_file(name, file).body)).collect()
@@ -151,7 +150,7 @@ fn offer(config: wire::AgentRemoteConfig) -> Value {
     json!({ "config": files(config.config), "config_hash": hex::encode(config.config_hash) })
 }
 
-fn refusal(error: wire::ServerErrorResponse) -> Value {
+fn error_json(error: wire::ServerErrorResponse) -> Value {
     let wire::ServerErrorResponse { r#type, error_message, details } = error;
     let kind = wire::ServerErrorResponseType::try_from(r#type);
     let wire::server_error_response::Details::RetryInfo(retry) = match details {
@@ -167,7 +166,7 @@ fn refusal(error: wire::ServerErrorResponse) -> Value {
     })
 }
 
-/// Which settings are offered; they hold keys and tokens.
+/// Lists only the names of the offered settings, because their values hold keys and tokens.
 fn settings(offers: wire::ConnectionSettingsOffers) -> Value {
     let wire::ConnectionSettingsOffers { hash, opamp, own_metrics, own_traces, own_logs, other_connections } =
         offers;
@@ -177,7 +176,7 @@ fn settings(offers: wire::ConnectionSettingsOffers) -> Value {
         ("own_traces", own_traces.is_some()),
         ("own_logs", own_logs.is_some()),
     ];
-    let names = offered.into_iter().filter(|(_, is_there)| *is_there).map(|(name, _)| name.to_owned());
+    let names = offered.into_iter().filter(|(_, is_present)| *is_present).map(|(name, _)| name.to_owned());
     let names: Vec<String> = names.chain(other_connections.into_keys()).collect();
     json!({ "hash": hex::encode(hash), "offers": names, "values": "not shown" })
 }

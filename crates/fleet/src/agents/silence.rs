@@ -1,5 +1,5 @@
-//! Looks every few seconds for agents that are overdue, and for those that were and are heard again. Also learns
-//! the gap that each polling agent keeps, and ends the sessions of those that have been gone for long.
+//! Periodically detects silent agents and their recovery. Also learns each polling agent's usual interval and ends the
+//! sessions of long-absent pollers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use store::Mark;
 
 use crate::opamp::{Endpoint, LiveAgent, transport_of};
 
-/// Short against the 90 s before which no poller is called silent.
+/// Short relative to the 90 s minimum before a polling agent is marked silent.
 const PERIOD: Duration = Duration::from_secs(5);
 const MIN_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -21,14 +21,14 @@ pub(crate) async fn run(server: Server<Endpoint>) {
     loop {
         clock.tick().await;
         let server = server.clone();
-        // A hundred thousand agents take some milliseconds: not on a thread that answers people.
-        let turn = tokio::task::spawn_blocking(move || {
+        // Scanning 100,000 agents takes several milliseconds, so keep it off the threads that serve requests.
+        let scan = tokio::task::spawn_blocking(move || {
             let now = clock::now();
-            server.agents().for_each(|agent| look_at(&server, agent, now));
+            server.agents().for_each(|agent| check_liveness(&server, agent, now));
             server.sweep_pollers();
             release_pollers(&server);
         });
-        if turn.await.is_err() {
+        if scan.await.is_err() {
             tracing::error!("cannot check for silent agents");
         }
     }
@@ -48,27 +48,31 @@ fn release_pollers(server: &Server<Endpoint>) {
     }
 }
 
-fn look_at(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMillis) {
+fn check_liveness(server: &Server<Endpoint>, agent: &Arc<LiveAgent>, now: UnixMillis) {
     let state = agent.data();
     if state.session() == 0 {
         return;
     }
-    let heard = clock::of_system(agent.last_heard());
+    let last_seen = clock::from_system_time(agent.last_heard());
     let usual_gap = {
-        let mut rhythm = state.rhythm();
-        let before = rhythm.heard;
-        if before.0 != 0 && heard > before {
-            rhythm.gap.observe(heard.since(before));
+        let mut cadence = state.cadence();
+        let before = cadence.last_seen;
+        if before.0 != 0 && last_seen > before {
+            cadence.gap.observe(last_seen.since(before));
         }
-        rhythm.heard = heard;
-        rhythm.gap.usual()
+        cadence.last_seen = last_seen;
+        cadence.gap.estimate()
     };
     // Only an interval that the agent has applied may be assumed (HB-5). A very short one would make agents flap.
     let interval_set =
         server.handler().configs.heartbeat_interval(agent).map(|interval| interval.max(MIN_INTERVAL));
-    let liveness = Liveness { transport: transport_of(agent.transport()), interval_set, usual_gap };
-    let silent = liveness.is_silent(now.since(heard));
+    let liveness = Liveness {
+        transport: transport_of(agent.transport()),
+        heartbeat_interval: interval_set,
+        poll_interval: usual_gap,
+    };
+    let silent = liveness.is_silent(now.since(last_seen));
     if state.set_silent(silent) {
-        server.handler().mark(agent, if silent { Mark::Silent(now) } else { Mark::Heard });
+        server.handler().mark(agent, if silent { Mark::Silent(now) } else { Mark::Resumed });
     }
 }

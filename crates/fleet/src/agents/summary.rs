@@ -1,4 +1,4 @@
-//! One row of the list as JSON: the store's row, and over it what memory knows better.
+//! Builds an agent list row from the stored row and live session state.
 
 use api::agents::{AgentConfig, AgentSummary, RemoteConfig};
 use model::{AgentFacts, ConnectionState, UnixMillis};
@@ -7,7 +7,7 @@ use server_base::clock::rfc3339;
 use super::sessions::Session;
 use crate::configs::Plan;
 
-/// The row of an agent. `live` is its session.
+/// Builds an agent's summary. `live` is its session, if connected.
 pub(super) fn summary(row: model::AgentSummary, live: Option<&Session>) -> AgentSummary {
     let model::AgentSummary {
         uid,
@@ -29,25 +29,27 @@ pub(super) fn summary(row: model::AgentSummary, live: Option<&Session>) -> Agent
     let AgentFacts { name, namespace, version, instance_id, host, host_id: _, os } = facts;
     let peer_address =
         live.and_then(|agent| agent.address).map_or(peer_address, |address| address.to_string());
-    // What it last reported says nothing about an agent that is gone.
+    // The last reported health is meaningless for a disconnected agent.
     let healthy = live.and(healthy);
     AgentSummary {
         instance_uid: uid.to_string(),
-        name: said(name),
-        namespace: said(namespace),
-        version: said(version),
-        instance_id: said(instance_id),
-        host: said(host),
-        os: said(os),
+        name: non_empty(name),
+        namespace: non_empty(namespace),
+        version: non_empty(version),
+        instance_id: non_empty(instance_id),
+        host: non_empty(host),
+        os: non_empty(os),
         state: state(live).as_str().to_owned(),
         transport: Some(live.map_or(transport, |agent| agent.transport).as_str().to_owned()),
-        peer_address: said(peer_address),
+        peer_address: non_empty(peer_address),
         connected_since: live.map(|agent| rfc3339(agent.since)),
-        last_seen: Some(rfc3339(heard(last_seen, live))),
+        last_seen: Some(rfc3339(latest_seen(last_seen, live))),
         healthy,
-        health_status: healthy.and(said(health_status)),
-        remote_config: remote_config
-            .map(|state| RemoteConfig { status: state.status.as_str().to_owned(), error: said(state.error) }),
+        health_status: healthy.and(non_empty(health_status)),
+        remote_config: remote_config.map(|state| RemoteConfig {
+            status: state.status.as_str().to_owned(),
+            error: non_empty(state.error),
+        }),
         capabilities: capabilities.names().map(str::to_owned).collect(),
         replaced_by: replaced_by.map(|uid| uid.to_string()),
         replaces: replaces.map(|uid| uid.to_string()),
@@ -72,12 +74,12 @@ fn state(live: Option<&Session>) -> ConnectionState {
     }
 }
 
-/// A heartbeat is not written, so memory knows better.
-fn heard(written: UnixMillis, live: Option<&Session>) -> UnixMillis {
+/// Heartbeats are not persisted, so the live session may have a later time.
+fn latest_seen(written: UnixMillis, live: Option<&Session>) -> UnixMillis {
     live.map_or(written, |agent| agent.heard.max(written))
 }
 
-/// Empty text means that nothing was said.
-pub(super) fn said(text: String) -> Option<String> {
+/// Maps an empty string to `None`.
+pub(super) fn non_empty(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }

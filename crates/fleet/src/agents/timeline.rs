@@ -1,5 +1,5 @@
-//! What happened to an agent and why: the audit entries about it and about the assignment that decides over it, what a
-//! rollout granted it, its changes of health, and the latest events in its own row.
+//! Agent timeline: audit entries for the agent and its assignment, rollout grants, health changes and the latest events
+//! in its own row.
 
 use std::sync::Arc;
 
@@ -14,14 +14,14 @@ use store::{AuditRecord, StoreError};
 use super::{Fleet, config, detail};
 use crate::configs::Plan;
 
-/// The most entries of the audit trail in a timeline.
-const MOST: u32 = 200;
+/// Maximum number of audit entries in a timeline.
+const MAX_AUDIT_ENTRIES: u32 = 200;
 
 impl Fleet {
-    /// What happened to an agent, the newest first. `None`: it is not known.
+    /// Returns an agent's events, newest first, or `None` if the agent is unknown.
     pub(crate) async fn timeline(&self, uid: InstanceUid) -> Result<Option<Timeline>, StoreError> {
         let Some(row) = self.agent(uid).await? else { return Ok(None) };
-        let stored = self.store.agent_place(uid).await?;
+        let stored = self.store.agent_placement(uid).await?;
         let (live, plan) = (self.live(uid).await, self.configs.plan());
         let assignment = config::place(live.as_ref(), stored).assignment;
         let agent = detail::detail(row, live.as_ref());
@@ -29,10 +29,13 @@ impl Fleet {
         let objects = [Some(format!("agent/{uid}")), assignment.map(|id| format!("assignment/{id}"))]
             .into_iter()
             .flatten();
-        let trail = self.store.audit_about(objects.collect(), uid.to_string(), MOST).await?;
+        let trail =
+            self.store.audit_for_objects(objects.collect(), uid.to_string(), MAX_AUDIT_ENTRIES).await?;
         let changes = trail.into_iter().map(change).filter(|item| item.at >= since);
-        let mut items: Vec<TimelineItem> =
-            changes.chain(assignment.and_then(|id| released(&plan, id, uid))).chain(own(&agent)).collect();
+        let mut items: Vec<TimelineItem> = changes
+            .chain(assignment.and_then(|id| released(&plan, id, uid)))
+            .chain(row_events(&agent))
+            .collect();
         items.extend(self.store.health_changes(uid).await?.into_iter().map(|(at, error)| TimelineItem {
             at: rfc3339(at),
             action: if error.is_some() { "agent.failed" } else { "agent.recovered" }.to_owned(),
@@ -42,7 +45,7 @@ impl Fleet {
             before: None,
             after: None,
         }));
-        // Written alike everywhere, so their order is that of time.
+        // All timestamps share one format, so they sort chronologically as strings.
         items.sort_by(|one, other| other.at.cmp(&one.at));
         Ok(Some(Timeline { items }))
     }
@@ -54,7 +57,7 @@ fn change(record: AuditRecord) -> TimelineItem {
     TimelineItem { at: rfc3339(at), action, object, actor, text: None, before, after }
 }
 
-/// When a rollout that is not over yet released it.
+/// Returns the event for the agent's grant in an unfinished rollout.
 fn released(plan: &Arc<Plan>, id: AssignmentId, uid: InstanceUid) -> Option<TimelineItem> {
     let grant = plan.grant(id, uid)?;
     let known = plan.revision(grant.revision)?;
@@ -72,10 +75,10 @@ fn released(plan: &Arc<Plan>, id: AssignmentId, uid: InstanceUid) -> Option<Time
     })
 }
 
-/// What the agent's own row tells.
-fn own(agent: &api::agents::AgentDetail) -> impl Iterator<Item = TimelineItem> {
+/// Returns the events derived from the agent's own row.
+fn row_events(agent: &api::agents::AgentDetail) -> impl Iterator<Item = TimelineItem> {
     let summary = &agent.summary;
-    let turn = |action: &str, at: &Option<String>, text: Option<String>| {
+    let event = |action: &str, at: &Option<String>, text: Option<String>| {
         at.clone().map(|at| TimelineItem {
             at,
             action: format!("agent.{action}"),
@@ -90,22 +93,22 @@ fn own(agent: &api::agents::AgentDetail) -> impl Iterator<Item = TimelineItem> {
         .credential
         .as_ref()
         .map(|credential| format!("with the enrolment token {:?}", credential.label));
-    let way = summary.transport.as_ref().zip(summary.peer_address.as_ref());
-    let way = way.map(|(transport, address)| format!("over {transport} from {address}"));
-    let is_gone = summary.state == "disconnected";
-    let gone = is_gone.then(|| summary.last_seen.clone()).flatten();
+    let connection = summary.transport.as_ref().zip(summary.peer_address.as_ref());
+    let connection = connection.map(|(transport, address)| format!("over {transport} from {address}"));
+    let is_disconnected = summary.state == "disconnected";
+    let disconnected_at = is_disconnected.then(|| summary.last_seen.clone()).flatten();
     let health = agent.health.as_ref();
-    let words = health.map(|health| {
-        let word = if health.healthy { "healthy" } else { "unhealthy" };
-        let why = if health.last_error.is_empty() { &health.status } else { &health.last_error };
-        if why.is_empty() { word.to_owned() } else { format!("{word}: {why}") }
+    let health_text = health.map(|health| {
+        let label = if health.healthy { "healthy" } else { "unhealthy" };
+        let reason = if health.last_error.is_empty() { &health.status } else { &health.last_error };
+        if reason.is_empty() { label.to_owned() } else { format!("{label}: {reason}") }
     });
     [
-        turn("first-seen", &agent.first_seen, None),
-        turn("enrolled", &agent.enrolled_at, token),
-        turn("connected", &summary.connected_since, way),
-        turn("disconnected", &gone, Some("last message received".to_owned())),
-        turn("health", &health.and_then(|health| health.status_time.clone()), words),
+        event("first-seen", &agent.first_seen, None),
+        event("enrolled", &agent.enrolled_at, token),
+        event("connected", &summary.connected_since, connection),
+        event("disconnected", &disconnected_at, Some("last message received".to_owned())),
+        event("health", &health.and_then(|health| health.status_time.clone()), health_text),
     ]
     .into_iter()
     .flatten()

@@ -1,4 +1,4 @@
-//! The internal routes that other servers call about this server's sessions. Only the cluster listener serves them.
+//! Internal routes through which other servers access this server's sessions. Only the cluster listener serves them.
 
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::response::IntoResponse;
@@ -57,7 +57,7 @@ pub(crate) fn router(server: Server<Endpoint>) -> Router {
 }
 
 async fn flush(State(server): Agents) -> Json<()> {
-    server.handler().outgoing.flush().await;
+    server.handler().write_queue.flush().await;
     Json(())
 }
 

@@ -13,9 +13,9 @@ use crate::opamp::{Endpoint, end_session};
 use crate::peers::Notice;
 use crate::{enrolment, trust};
 
-const POLL: Duration = Duration::from_millis(500);
-/// How far back a reload looks for trust decisions: a lease's lifetime, and room for clock skew.
-const LOOK_BACK: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How far back a reload rereads trust decisions: the lease lifetime plus a margin for clock skew.
+const RELOAD_WINDOW: Duration = Duration::from_secs(300);
 
 /// How far this server has read the outbox.
 #[derive(Debug)]
@@ -58,14 +58,15 @@ pub(crate) async fn catch_up(server: &Server<Endpoint>, reload: bool) -> Result<
         let notices: Vec<_> =
             foreign.map(|(_, text)| serde_json::from_str(text).unwrap_or(Notice::Unknown)).collect();
         let everything = position.is_stale || read.missed || notices.contains(&Notice::Unknown);
-        apply(&server, notices, everything.then(|| position.at.before(LOOK_BACK))).await?;
+        apply(&server, notices, everything.then(|| position.at.before(RELOAD_WINDOW))).await?;
         *position = Position { last: read.last, at: now, is_stale: false };
         Ok(())
     });
     work.await.unwrap_or(Err(StoreError::Closed))
 }
 
-/// Every step may be repeated after an error. `reload_since`: everything is reread, with the trust decisions since then.
+/// Applies notices. Every step is safe to repeat after an error. With `reload_since`, rereads all state, including
+/// trust decisions since that time.
 async fn apply(
     server: &Server<Endpoint>,
     notices: Vec<Notice>,
@@ -80,7 +81,7 @@ async fn apply(
     }
     if let Some(since) = reload_since {
         let changed = endpoint.store.trust_changed_since(since).await?;
-        trust::remote::decided(server, changed.into_iter().map(|uid| (uid, false)).collect(), false);
+        trust::remote::apply_decision(server, changed.into_iter().map(|uid| (uid, false)).collect(), false);
     }
     let plan_changed = all || notices.contains(&Notice::Plan);
     for notice in notices {
@@ -98,7 +99,7 @@ async fn apply(
             }
             Notice::Rejections(changes) => endpoint.configs.adopt_rejections(changes),
             Notice::Decision { agents, revokes } => {
-                trust::remote::decided(
+                trust::remote::apply_decision(
                     server,
                     agents.into_iter().map(|(uid, csr)| (uid.0, csr)).collect(),
                     revokes,
@@ -124,18 +125,18 @@ pub(crate) async fn run(server: Server<Endpoint>) {
     let mut before = views.borrow_and_update().clone();
     let mut failing = false;
     loop {
-        let doubts = tokio::select! {
+        let uncertain = tokio::select! {
             () = store.notified() => false,
-            () = tokio::time::sleep(POLL) => false,
+            () = tokio::time::sleep(POLL_INTERVAL) => false,
             _ = views.changed() => false,
-            () = peers.doubt.notified() => true,
+            () = peers.reload_requested.notified() => true,
         };
         let now = views.borrow_and_update().clone();
         let missed = may_have_missed(&std::mem::replace(&mut before, now), &before);
-        if doubts {
+        if uncertain {
             peers.publish(Notice::Unknown);
         }
-        let result = catch_up(&server, doubts || missed).await;
+        let result = catch_up(&server, uncertain || missed).await;
         if let (Err(error), false) = (&result, failing) {
             tracing::warn!(
                 error = error as &dyn std::error::Error,

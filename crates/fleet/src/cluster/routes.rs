@@ -23,9 +23,9 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     responses((status = OK, description = "The servers.", body = Cluster)))]
 async fn show(State(context): State<Context>, _: Caller) -> Json<Cluster> {
     let cluster = &context.server.handler().peers.cluster;
-    let answers = cluster.call_all::<u64>(route::COUNT, &(), SHORT_TIMEOUT).await;
+    let responses = cluster.call_all::<u64>(route::COUNT, &(), SHORT_TIMEOUT).await;
     let mut counts: Vec<_> =
-        answers.into_iter().filter_map(|(peer, count)| Some((peer.epoch, count.ok()?))).collect();
+        responses.into_iter().filter_map(|(peer, count)| Some((peer.epoch, count.ok()?))).collect();
     counts.push((cluster.epoch(), context.server.agents().len() as u64));
     let server = |(index, Member { epoch, address, started_at })| ClusterServer {
         epoch,

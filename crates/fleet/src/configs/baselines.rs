@@ -1,6 +1,6 @@
-//! What agents ran before a rollout, where that is no revision: a Collector's local or foreign configuration, and the
-//! resources that a revision replaces on an OpAMP Bridge. A baseline is sealed and stored before the offer that replaces
-//! it is sent. The plan holds those of rollouts that were rolled back.
+//! Rollback baselines: what agents ran before a rollout, when that was not a revision. This is a Collector's local or
+//! foreign configuration, or the resources that a revision replaces on an OpAMP Bridge. A baseline is sealed and stored
+//! before the offer that replaces it is sent. The plan holds the baselines of rolled-back rollouts.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use super::secrets::Secrets;
 use super::{Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 
-const SEALED_AS: &str = "agent-baseline";
-/// Effective configurations that are held in memory at once.
-const CHUNK: usize = 500;
+const SEAL_CONTEXT: &str = "agent-baseline";
+/// Maximum number of effective configurations held in memory at once.
+const CHUNK_SIZE: usize = 500;
 
 /// The baselines of rollouts that were rolled back.
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl std::fmt::Debug for Baselines {
 impl Baselines {
     pub(super) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
         let open = |sealed: Vec<u8>| {
-            let bytes = sealer.open_own(SEALED_AS, sealed).ok();
+            let bytes = sealer.open_own(SEAL_CONTEXT, sealed).ok();
             bytes
                 .and_then(|bytes| AgentConfigMap::decode(&bytes[..]).ok())
                 .ok_or(StoreError::Corrupt("baseline"))
@@ -77,28 +77,28 @@ impl Baselines {
         self.configs.get(&uid).map_or(&[], Vec::as_slice)
     }
 
-    /// The resources to restore on a Bridge, if the hash that it holds is that of a revision that was rolled back.
+    /// Returns the resources to restore on a Bridge, if its current hash belongs to a rolled-back revision.
     pub(super) fn resources(&self, uid: InstanceUid, held: &[u8]) -> Option<Files> {
         let all = self.resources.get(&uid)?;
-        let assignment = all.iter().find(|one| one.hash == held)?.assignment;
-        let newest_first = all.iter().rev().filter(|one| one.assignment == assignment);
-        Some(newest_first.flat_map(|one| one.files.clone()).collect())
+        let assignment = all.iter().find(|item| item.hash == held)?.assignment;
+        let newest_first = all.iter().rev().filter(|item| item.assignment == assignment);
+        Some(newest_first.flat_map(|item| item.files.clone()).collect())
     }
 }
 
-/// The baselines of Bridges that wait for the database.
+/// Bridge baselines waiting to be stored.
 pub(super) type Unsaved = HashMap<InstanceUid, (AgentBaseline, Attempt)>;
 
-/// An agent that runs a configuration that is no revision.
-pub(super) struct Outsider {
+/// An agent whose current configuration is not a revision.
+pub(super) struct BaselineCandidate {
     pub(super) agent: Arc<LiveAgent>,
-    /// Whether it has that configuration from some server, and not from local files.
+    /// Whether that configuration came from a server rather than local files.
     pub(super) is_remote: bool,
-    /// Whether its name is that of a Collector.
+    /// Whether its name identifies it as a Collector.
     pub(super) is_collector: bool,
 }
 
-impl Outsider {
+impl BaselineCandidate {
     /// The stored effective configuration, unless it may be outdated and would be offered as it is.
     fn current(&self, stored: Option<Bytes>) -> Option<Bytes> {
         let reported = self.agent.read(|session| session.part(Part::EffectiveConfig).cloned());
@@ -109,23 +109,27 @@ impl Outsider {
 }
 
 /// The hash and the sealed files that restore a stored effective configuration.
-fn seal(secrets: &Secrets, effective: Option<&Bytes>, outsider: &Outsider) -> Option<(Vec<u8>, Vec<u8>)> {
+fn seal(
+    secrets: &Secrets,
+    effective: Option<&Bytes>,
+    candidate: &BaselineCandidate,
+) -> Option<(Vec<u8>, Vec<u8>)> {
     let files: ConfigFiles = match effective {
         Some(bytes) => restore::restore(
             &EffectiveConfig::decode(bytes.clone()).ok()?.config_map?.config_map,
-            outsider.is_remote,
+            candidate.is_remote,
         )?,
         // Its local files may have pipelines, and the empty map would stop it.
-        None => restore::local_only().filter(|_| outsider.is_collector && !outsider.is_remote)?,
+        None => restore::local_only().filter(|_| candidate.is_collector && !candidate.is_remote)?,
     };
     // Stored secrets were scrubbed to their references, which this fills in again.
     let encoded = secrets.render(&files).ok()?.to_wire().encode_to_vec();
     // Viewers see the hash, and an unkeyed one would let them test guesses of secrets.
     let hash = match Some(&files) == restore::local_only().as_ref() {
         true => files.hash().to_vec(),
-        false => secrets.sealer.fingerprint(SEALED_AS, &encoded).to_vec(),
+        false => secrets.sealer.fingerprint(SEAL_CONTEXT, &encoded).to_vec(),
     };
-    Some((hash, secrets.sealer.seal(SEALED_AS, &encoded).ok()?.ciphertext))
+    Some((hash, secrets.sealer.seal(SEAL_CONTEXT, &encoded).ok()?.ciphertext))
 }
 
 impl Configs {
@@ -134,28 +138,28 @@ impl Configs {
         &self,
         plan: &Plan,
         assignment: AssignmentId,
-        mut outsiders: Vec<Outsider>,
+        mut candidates: Vec<BaselineCandidate>,
     ) -> Result<HashSet<InstanceUid>, StoreError> {
         let mut saved = HashSet::new();
-        while !outsiders.is_empty() {
-            let chunk = outsiders.split_off(outsiders.len().saturating_sub(CHUNK));
-            let uids = chunk.iter().map(|one| one.agent.instance_uid()).collect();
+        while !candidates.is_empty() {
+            let chunk = candidates.split_off(candidates.len().saturating_sub(CHUNK_SIZE));
+            let uids = chunk.iter().map(|item| item.agent.instance_uid()).collect();
             let (mut stored, secrets) = (self.store.effective_configs(uids).await?, plan.secrets.clone());
             let seal_all = move || {
                 let mut known = HashMap::new();
-                let baseline = |one: &Outsider| {
-                    let uid = one.agent.instance_uid();
-                    let effective = one.current(stored.remove(&uid));
-                    let entry = known.entry((effective.clone(), one.is_remote, one.is_collector));
+                let baseline = |item: &BaselineCandidate| {
+                    let uid = item.agent.instance_uid();
+                    let effective = item.current(stored.remove(&uid));
+                    let entry = known.entry((effective.clone(), item.is_remote, item.is_collector));
                     let (hash, sealed) =
-                        entry.or_insert_with(|| seal(&secrets, effective.as_ref(), one)).clone()?;
+                        entry.or_insert_with(|| seal(&secrets, effective.as_ref(), item)).clone()?;
                     Some(AgentBaseline { assignment, uid, revision: None, hash, sealed })
                 };
                 chunk.iter().filter_map(baseline).collect::<Vec<_>>()
             };
             let baselines =
                 tokio::task::spawn_blocking(seal_all).await.map_err(|_| StoreError::Missing("a baseline"))?;
-            saved.extend(baselines.iter().map(|one| one.uid));
+            saved.extend(baselines.iter().map(|item| item.uid));
             if !baselines.is_empty() {
                 self.store.put_baselines(baselines).await?;
             }
@@ -173,7 +177,7 @@ impl Configs {
     ) {
         let encoded = AgentConfigMap { config_map }.encode_to_vec();
         if let Ok(sealed) =
-            self.plan().secrets.sealer.seal(SEALED_AS, &encoded).map(|sealed| sealed.ciphertext)
+            self.plan().secrets.sealer.seal(SEAL_CONTEXT, &encoded).map(|sealed| sealed.ciphertext)
         {
             let baseline =
                 AgentBaseline { assignment, uid, revision: Some(revision), hash: attempt.0.to_vec(), sealed };
@@ -182,7 +186,8 @@ impl Configs {
         }
     }
 
-    /// Stores what is queued, and lets the offers to those Bridges go on. After an error their next report queues it again.
+    /// Stores queued baselines and unblocks the offers to those Bridges. After an error, their next report queues them
+    /// again.
     pub(super) async fn flush_baselines(&self, server: &Server<Endpoint>) -> Result<(), StoreError> {
         let unsaved = std::mem::take(&mut *lock(&self.unsaved));
         if unsaved.is_empty() {
@@ -191,7 +196,9 @@ impl Configs {
         self.store.put_baselines(unsaved.values().map(|(baseline, _)| baseline.clone()).collect()).await?;
         for (uid, (_, attempt)) in unsaved {
             let Some(agent) = server.agents().get(uid) else { continue };
-            if let Some(bridge) = agent.data().placed().as_mut().and_then(|placed| placed.bridge.as_mut()) {
+            if let Some(bridge) =
+                agent.data().config_tracker().as_mut().and_then(|placed| placed.bridge.as_mut())
+            {
                 bridge.saved = Some(attempt);
             }
             self.offer_again(&agent);

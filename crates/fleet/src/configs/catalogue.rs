@@ -11,7 +11,7 @@ use store::{PackageRow, Store, StoreError};
 
 /// The platform of a file that suits every agent.
 pub(crate) const ANY_PLATFORM: &str = "any";
-/// Where downloads are, below the OpAMP endpoint.
+/// Path prefix for downloads, relative to the OpAMP endpoint.
 pub(crate) const DOWNLOADS: &str = "/packages/";
 
 /// Names from Go, Rust, Node.js and uname that agents report, and their spelling in the semantic conventions.

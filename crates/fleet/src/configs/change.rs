@@ -1,9 +1,9 @@
-//! What operators do with assignments, overrides and labels: written durably, then taken into the plan, then told to
-//! the agents.
+//! Operator changes to assignments, overrides and labels. Each is persisted, then applied to the plan, then pushed to
+//! agents.
 
 use std::collections::HashSet;
 
-use model::assignment::{ApprovalState, Fault, FaultKind, Given, Strategy, rollout::batch_size};
+use model::assignment::{ApprovalState, Fault, FaultKind, SlotContent, Strategy, rollout::batch_size};
 use model::{
     Assignment, AssignmentId, AssignmentState, ConfigId, ConfigState, Grant, LabelChange, Labels, RevisionId,
     Selector, Slot,
@@ -22,19 +22,17 @@ use super::{Configs, Plan};
 use crate::opamp::Endpoint;
 use crate::peers::{Notice, Uid, route, wrap};
 
-/// Why an operator's change was not made.
+/// Error from an operator's change.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChangeError {
-    /// The database did not take it.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// There is no such assignment.
     #[error("there is no assignment {0}")]
     Unknown(AssignmentId),
-    /// It was changed since the caller looked.
+    /// The assignment changed since the caller read it.
     #[error("the assignment was modified concurrently; reload it and retry")]
-    Meanwhile,
-    /// The assignment is in a state in which this makes no sense.
+    Conflict,
+    /// The operation is not valid in the assignment's current state.
     #[error("{0}")]
     State(&'static str),
     /// A secret is missing, unusable or still in use.
@@ -45,7 +43,7 @@ pub(crate) enum ChangeError {
     Seal(#[from] SealError),
 }
 
-/// What is to be rolled out.
+/// Parameters of a new rollout.
 #[derive(Debug, Clone)]
 pub(crate) struct NewRollout {
     pub(crate) config: ConfigId,
@@ -59,12 +57,12 @@ pub(crate) struct NewRollout {
 }
 
 impl Configs {
-    /// Assigns a revision to agents that nobody assigned this way before: a rollout begins.
+    /// Creates an assignment and starts its rollout.
     pub(crate) async fn assign(
         &self,
         server: &Server<Endpoint>,
         new: NewRollout,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -72,7 +70,7 @@ impl Configs {
         let proposal = Proposal { id: None, slot: new.slot, selector: &new.selector, priority: new.priority };
         let eligible = self.eligible(proposal, new.revision).await?;
         let now = clock::now();
-        let made = self
+        let created = self
             .store
             .create_assignment(
                 Assignment {
@@ -82,7 +80,7 @@ impl Configs {
                     selector: new.selector,
                     priority: new.priority,
                     state: AssignmentState::Rolling,
-                    settled: new.strategy.is_at_once(new.batch_percent).then_some(new.revision),
+                    settled: new.strategy.is_immediate(new.batch_percent).then_some(new.revision),
                     target: Some(new.revision),
                     batch_percent: new.batch_percent,
                     rollout_percent: new.batch_percent,
@@ -91,23 +89,23 @@ impl Configs {
                     rollout_strategy: new.strategy.clone(),
                     strategy: new.strategy,
                     rollout_started: now,
-                    approval: ApprovalState::NotAsked,
+                    approval: ApprovalState::NotRequested,
                     pause: None,
                     created_by: new.author,
                     created_at: now,
                     updated_at: now,
                     version: 1,
                 },
-                by,
+                audit,
             )
             .await?;
         let mut next = Plan::clone(&plan);
-        next.put(made.clone());
-        self.take_over(server, next, made.id, Reach::Everybody).await?;
-        Ok(made)
+        next.put(created.clone());
+        self.commit_plan(server, next, created.id, Reach::AllAgents).await?;
+        Ok(created)
     }
 
-    /// Brings an assignment to another revision, an older one too. Agents that rejected this revision and rolled
+    /// Rolls an assignment out to another revision, which may be older. Agents that rejected this revision and rolled
     /// themselves back are offered it again.
     pub(crate) async fn set_revision(
         &self,
@@ -116,7 +114,7 @@ impl Configs {
         versions: Expected,
         revision: RevisionId,
         (percent, strategy): (u8, Strategy),
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -126,27 +124,27 @@ impl Configs {
         }
         self.require_secrets(&plan, revision).await?;
         let eligible = self.eligible(from.into(), revision).await?;
-        let (at_once, now) = (strategy.is_at_once(percent), clock::now());
+        let (is_immediate, now) = (strategy.is_immediate(percent), clock::now());
         // Agents that already have the revision from an earlier attempt stay part of the rollout.
-        let kept = || plan.grants(id).filter(|(_, grant)| grant.is_for(revision) && !at_once);
+        let retained = || plan.grants(id).filter(|(_, grant)| grant.is_for(revision) && !is_immediate);
         let to = Assignment {
             state: AssignmentState::Rolling,
-            settled: if at_once { Some(revision) } else { from.settled },
+            settled: if is_immediate { Some(revision) } else { from.settled },
             target: Some(revision),
             rollout_percent: percent,
             batch_size: batch_size(eligible, percent),
-            batches: kept().map(|(_, grant)| grant.batch).max().unwrap_or(0),
+            batches: retained().map(|(_, grant)| grant.batch).max().unwrap_or(0),
             rollout_strategy: strategy,
             rollout_started: now,
-            approval: ApprovalState::NotAsked,
+            approval: ApprovalState::NotRequested,
             pause: None,
             updated_at: now,
             ..from.clone()
         };
         let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
-            // An offer of several parts has a hash of its own.
+            // A composed offer has its own hash.
             offer if from.slot.is_config() && plan.has_stacks() => {
-                let places = self.store.slot_places(from.slot, self.rejections.all()).await?;
+                let places = self.store.slot_placements(from.slot, self.rejections.all()).await?;
                 let failed = places.into_iter().filter(|(_, it)| {
                     (it.state, it.assignment, it.revision) == (ConfigState::Failed, Some(id), Some(revision))
                 });
@@ -155,40 +153,43 @@ impl Configs {
             }
             Some(offer) => self.rejections.agents(id, offer.hash()),
             None if matches!(from.slot, Slot::Package(_)) => {
-                let remote = self.peers.ask::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
+                let remote = self.peers.call_reachable::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
                 let remote = remote.into_iter().flatten().map(|uid| uid.0);
                 remote.chain(self.retry_packages(server, id, revision)).collect()
             }
             None => Vec::new(),
         };
-        // Their time to answer starts again, and a second failure counts.
-        let again: HashSet<_> = retried.iter().collect();
-        let renewed =
-            kept().filter(|(uid, grant)| again.contains(uid) || (grant.failure.is_some() && !grant.forgiven));
+        // Their response deadline restarts, and a second failure counts.
+        let retried_uids: HashSet<_> = retried.iter().collect();
+        let renewed = retained().filter(|(uid, grant)| {
+            retried_uids.contains(uid) || (grant.failure.is_some() && !grant.forgiven)
+        });
         let grant =
             renewed.map(|(uid, grant)| (uid, Grant { at: now, forgiven: false, failure: None, ..*grant }));
-        // A grant that was rolled back to the settled revision says nothing any more.
-        let is_spent = |grant: &Grant| grant.previous == from.settled.map_or(Given::Unknown, Given::Revision);
+        // A grant that was rolled back to the settled revision is obsolete.
+        let is_obsolete = |grant: &Grant| {
+            grant.previous == from.settled.map_or(SlotContent::Unknown, SlotContent::Revision)
+        };
         let revoke =
-            plan.grants(id).filter(|(_, grant)| grant.reverted && is_spent(grant)).map(|(uid, _)| uid);
+            plan.grants(id).filter(|(_, grant)| grant.reverted && is_obsolete(grant)).map(|(uid, _)| uid);
         let (grant, revoke) = (grant.collect(), revoke.collect());
         let change = AssignmentChange {
-            settle: at_once || plan.withdrawn.contains(&id),
+            settle: is_immediate || plan.withdrawn.contains(&id),
             grant,
             revoke,
             ..AssignmentChange::of(to)
         };
-        self.change_and_retry(server, &plan, change, &retried, by).await
+        self.change_and_retry(server, &plan, change, &retried, audit).await
     }
 
-    /// Changes to whom an assignment applies, or how it goes on.
+    /// Updates an assignment's targeting or rollout settings.
     pub(crate) async fn amend(
         &self,
         server: &Server<Endpoint>,
         id: AssignmentId,
         versions: Expected,
         amend: impl FnOnce(&mut Assignment) + Send,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -200,17 +201,17 @@ impl Configs {
             to.batch_size = batch_size(eligible, to.rollout_percent);
         }
         to.updated_at = clock::now();
-        self.change(server, &plan, AssignmentChange::of(to), by).await
+        self.change(server, &plan, AssignmentChange::of(to), audit).await
     }
 
-    /// Stops a rollout until somebody resumes it.
+    /// Pauses a rollout until an operator resumes it.
     pub(crate) async fn pause(
         &self,
         server: &Server<Endpoint>,
         id: AssignmentId,
         versions: Expected,
         reason: String,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -221,16 +222,16 @@ impl Configs {
         let pause = Some(Fault { kind: FaultKind::Operator, agent: None, text: reason });
         let to =
             Assignment { state: AssignmentState::Paused, pause, updated_at: clock::now(), ..from.clone() };
-        self.change(server, &plan, AssignmentChange::of(to), by).await
+        self.change(server, &plan, AssignmentChange::of(to), audit).await
     }
 
-    /// Goes on with a rollout that is paused. Faults that were seen so far do not stop it again.
+    /// Resumes a paused rollout. Existing faults do not pause it again.
     pub(crate) async fn resume(
         &self,
         server: &Server<Endpoint>,
         id: AssignmentId,
         versions: Expected,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -245,7 +246,13 @@ impl Configs {
             updated_at: clock::now(),
             ..from.clone()
         };
-        self.change(server, &plan, AssignmentChange { forgive, ..AssignmentChange::of(to) }, by).await
+        self.change(
+            server,
+            &plan,
+            AssignmentChange { ignore_failures: forgive, ..AssignmentChange::of(to) },
+            audit,
+        )
+        .await
     }
 
     /// Lets a rollout that awaits approval release its next stage.
@@ -254,7 +261,7 @@ impl Configs {
         server: &Server<Endpoint>,
         id: AssignmentId,
         versions: Expected,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -262,18 +269,18 @@ impl Configs {
         if (from.state, from.approval) != (AssignmentState::Rolling, ApprovalState::Pending) {
             return Err(ChangeError::State("the rollout is not awaiting approval"));
         }
-        let to = Assignment { approval: ApprovalState::Given, updated_at: clock::now(), ..from.clone() };
-        self.change(server, &plan, AssignmentChange::of(to), by).await
+        let to = Assignment { approval: ApprovalState::Approved, updated_at: clock::now(), ..from.clone() };
+        self.change(server, &plan, AssignmentChange::of(to), audit).await
     }
 
-    /// Ends a rollout where it is: who has the new revision keeps it, nobody else gets it.
+    /// Aborts a rollout. Agents that have the new revision keep it, and no others are released.
     pub(crate) async fn abort(
         &self,
         server: &Server<Endpoint>,
         id: AssignmentId,
         versions: Expected,
         reason: String,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -282,24 +289,24 @@ impl Configs {
             return Err(ChangeError::State("no rollout is in progress"));
         }
         let (state, updated_at) = (AssignmentState::Aborted, clock::now());
-        // What stopped it before is worth more than that it was stopped.
+        // Keep the original fault, which is more informative than the abort.
         let pause = Some(match from.pause.clone().filter(|fault| fault.kind != FaultKind::Operator) {
             Some(fault) => Fault { text: format!("{}; then: {reason}", fault.text), ..fault },
             None => Fault { kind: FaultKind::Operator, agent: None, text: reason },
         });
         let to = Assignment { state, pause, updated_at, ..from.clone() };
-        self.change(server, &plan, AssignmentChange::of(to), by).await
+        self.change(server, &plan, AssignmentChange::of(to), audit).await
     }
 
-    /// Takes an assignment away. With `clear` its agents are offered the empty configuration first; without, they
-    /// run on.
+    /// Removes an assignment. With `clear`, its agents are first offered the empty configuration. Otherwise they keep
+    /// what they run.
     pub(crate) async fn unassign(
         &self,
         server: &Server<Endpoint>,
         id: AssignmentId,
         versions: Expected,
         clear: bool,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<(), ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -312,10 +319,10 @@ impl Configs {
         if clear {
             let (state, updated_at) = (AssignmentState::Clearing, clock::now());
             let to = Assignment { state, pause: None, updated_at, ..from.clone() };
-            // A withdrawn assignment has given nothing that it could take back.
+            // A withdrawn assignment has no configuration left to clear.
             let change =
                 AssignmentChange { settle: plan.withdrawn.contains(&id), ..AssignmentChange::of(to) };
-            self.change(server, &plan, change, by).await?;
+            self.change(server, &plan, change, audit).await?;
             return Ok(());
         }
         if is_merged_layer(&plan, from) {
@@ -323,49 +330,49 @@ impl Configs {
                 "agents cannot keep a layer without its assignment; remove it with --clear, which takes it off them",
             ));
         }
-        self.store.delete_assignment(id, by.with(Some(told(&plan, from)), None)).await?;
+        self.store.delete_assignment(id, audit.with(Some(audit_json(&plan, from)), None)).await?;
         let mut next = Plan::clone(&plan);
         next.remove(id);
-        self.take_over(server, next, id, Reach::Everybody).await?;
+        self.commit_plan(server, next, id, Reach::AllAgents).await?;
         Ok(())
     }
 
-    /// An agent was forgotten: what it alone was given went with its row.
-    pub(crate) async fn forgotten(&self, uid: InstanceUid) {
+    /// Drops a removed agent's pin from the plan. The stored pin was deleted with its row.
+    pub(crate) async fn forget_pin(&self, uid: InstanceUid) {
         let _changing = self.changing.lock().await;
         let mut next = Plan::clone(&self.plan());
         next.pin(uid, None);
         self.set_plan(next);
     }
 
-    /// Pins an agent to a revision, or lets it go; whether anything was there to let go.
+    /// Pins an agent to a revision, or unpins it. Returns `false` if there was no pin to remove.
     pub(crate) async fn pin(
         &self,
         server: &Server<Endpoint>,
         uid: InstanceUid,
         to: Option<Override>,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<bool, ChangeError> {
         let _changing = self.changing.lock().await;
         let was_pinned = match &to {
             Some(to) => {
                 self.require_secrets(&self.plan(), to.revision).await?;
-                self.store.set_override(to.clone(), by).await?;
+                self.store.set_override(to.clone(), audit).await?;
                 self.rejections.set(uid, None);
                 self.peers.publish(Notice::Retry(Slot::Config, vec![Uid(uid)]));
                 true
             }
-            None => self.store.remove_override(uid, by).await?,
+            None => self.store.remove_override(uid, audit).await?,
         };
         let mut next = Plan::clone(&self.plan());
         next.pin(uid, to);
-        next.learn(&self.store).await?;
+        next.load_revisions(&self.store).await?;
         self.set_plan(next);
         self.decide_some(server, &[uid]);
         Ok(was_pinned)
     }
 
-    /// Changes labels of agents, and what follows for them.
+    /// Changes agents' labels and re-evaluates their assignments.
     pub(crate) async fn label(
         &self,
         server: &Server<Endpoint>,
@@ -385,7 +392,7 @@ impl Configs {
         Ok(report)
     }
 
-    /// Agents were forgotten, and their labels and rejections with them.
+    /// Drops the labels and rejections of removed agents.
     pub(crate) async fn forget_labels(&self, uids: &[InstanceUid]) {
         let _changing = self.changing.lock().await;
         uids.iter().for_each(|uid| self.rejections.set(*uid, None));
@@ -396,33 +403,33 @@ impl Configs {
         }
     }
 
-    /// Writes a change of an assignment and takes it over.
+    /// Persists an assignment change and applies it to the plan.
     async fn change(
         &self,
         server: &Server<Endpoint>,
         plan: &Plan,
         change: AssignmentChange,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
-        self.change_and_retry(server, plan, change, &[], by).await
+        self.change_and_retry(server, plan, change, &[], audit).await
     }
 
-    /// The same, and clears the rejections of `retried` before the rollout can see them and pause again.
+    /// Like `change`, but clears the rejections of `retried` before the rollout can see them and pause again.
     async fn change_and_retry(
         &self,
         server: &Server<Endpoint>,
         plan: &Plan,
         change: AssignmentChange,
         retried: &[InstanceUid],
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<Assignment, ChangeError> {
         let mut next = Plan::clone(plan);
         next.put(change.assignment.clone());
-        next.learn(&self.store).await?;
-        let before = plan.assignment(change.assignment.id).map(|from| told(plan, from));
-        let entry = by.with(before, Some(told(&next, &change.assignment)));
+        next.load_revisions(&self.store).await?;
+        let before = plan.assignment(change.assignment.id).map(|from| audit_json(plan, from));
+        let entry = audit.with(before, Some(audit_json(&next, &change.assignment)));
         let changed =
-            self.store.change_assignment(change.clone(), entry).await?.ok_or(ChangeError::Meanwhile)?;
+            self.store.change_assignment(change.clone(), entry).await?.ok_or(ChangeError::Conflict)?;
         self.clear_failures(server, changed.slot, retried);
         if !retried.is_empty() {
             self.peers.publish(Notice::Retry(changed.slot, wrap(retried.iter().copied())));
@@ -430,10 +437,10 @@ impl Configs {
         next.apply(&change, changed.clone());
         let before = plan.assignment(changed.id).map(|one| (&one.selector, one.priority));
         let reach = match before == Some((&changed.selector, changed.priority)) {
-            true => Reach::ItsOwn,
-            false => Reach::Everybody,
+            true => Reach::AssignedAgents,
+            false => Reach::AllAgents,
         };
-        self.take_over(server, next, changed.id, reach).await?;
+        self.commit_plan(server, next, changed.id, reach).await?;
         Ok(changed)
     }
 
@@ -443,8 +450,8 @@ impl Configs {
             if slot.is_config() {
                 self.rejections.set(*uid, None);
             }
-            for mut all in [self.news(), server_base::lock(&self.relay.news)] {
-                all.entry((*uid, slot)).and_modify(|news| news.fault = None);
+            for mut all in [self.updates(), server_base::lock(&self.relay.updates)] {
+                all.entry((*uid, slot)).and_modify(|update| update.fault = None);
             }
         }
         self.decide_some(server, uids);
@@ -462,20 +469,20 @@ impl Configs {
         failed.map(|agent| agent.instance_uid()).collect()
     }
 
-    async fn take_over(
+    async fn commit_plan(
         &self,
         server: &Server<Endpoint>,
         mut next: Plan,
         id: AssignmentId,
         reach: Reach,
     ) -> Result<(), StoreError> {
-        next.learn(&self.store).await?;
-        let reach = if next.withdrawn == self.plan().withdrawn { reach } else { Reach::Everybody };
+        next.load_revisions(&self.store).await?;
+        let reach = if next.withdrawn == self.plan().withdrawn { reach } else { Reach::AllAgents };
         self.set_plan(next);
         self.hub.assignments_changed([id]);
         match reach {
-            Reach::Everybody => Self::decide_all(server).await,
-            Reach::ItsOwn => Self::refresh_all(server, id).await,
+            Reach::AllAgents => Self::decide_all(server).await,
+            Reach::AssignedAgents => Self::refresh_all(server, id).await,
         }
         Ok(())
     }
@@ -488,19 +495,19 @@ impl Configs {
     }
 }
 
-/// Whether deleting an assignment would take a layer off agents. A Bridge keeps the resources that nobody names.
+/// Whether deleting an assignment would remove a layer from agents. A Bridge keeps resources that an offer omits.
 fn is_merged_layer(plan: &Plan, one: &Assignment) -> bool {
     let contents = one.goal().and_then(|id| plan.revision(id)?.contents.as_ref());
     let has_given =
-        one.settled.is_some() || plan.grants(one.id).any(|(_, grant)| grant.given().revision().is_some());
+        one.settled.is_some() || plan.grants(one.id).any(|(_, grant)| grant.content().revision().is_some());
     one.slot.is_layer()
         && one.state != AssignmentState::Clearing
         && has_given
         && contents.is_none_or(|contents| contents.refusal(false).is_none())
 }
 
-/// An assignment in the audit trail.
-pub(super) fn told(plan: &Plan, assignment: &Assignment) -> Value {
+/// Returns an assignment's representation in the audit log.
+pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
     let number = |id: Option<RevisionId>| id.and_then(|id| plan.revision(id)).map(|known| known.number);
     json!({
         "selector": assignment.selector.to_string(),
@@ -519,17 +526,17 @@ pub(super) fn told(plan: &Plan, assignment: &Assignment) -> Value {
     })
 }
 
-/// Whom a change of an assignment concerns.
+/// The agents affected by an assignment change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reach {
-    /// Anybody: whom it matches changed.
-    Everybody,
-    /// The agents about which it decides already.
-    ItsOwn,
+    /// All agents, because the set of matching agents changed.
+    AllAgents,
+    /// Only the agents that the assignment already controls.
+    AssignedAgents,
 }
 
 fn find<'p>(plan: &'p Plan, id: AssignmentId, versions: &Expected) -> Result<&'p Assignment, ChangeError> {
     let found = plan.assignment(id).ok_or(ChangeError::Unknown(id))?;
-    versions.check(found.version, "the assignment").map_err(|_| ChangeError::Meanwhile)?;
+    versions.check(found.version, "the assignment").map_err(|_| ChangeError::Conflict)?;
     Ok(found)
 }

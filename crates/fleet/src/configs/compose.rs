@@ -1,5 +1,5 @@
-//! From revisions to one agent's offer. A [`Composition`] is merged and parsed once for all agents with the same
-//! revisions. A [`Rendering`] adds one agent's values; its text is made when it is sent and is never kept.
+//! Builds an agent's offer from revisions. A `Composition` is merged and parsed once for all agents with the same
+//! revisions. A `Rendering` adds one agent's values. Its text is generated on send and never stored.
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use agent_config::bridge::Contents;
 use agent_config::files::MAX_BYTES;
 use agent_config::layers::{self, Composed, Conflict, Values};
-use agent_config::secret::template::{Filling, Hole, Reference, Template, Variable};
+use agent_config::secret::template::{Placeholder, Reference, Substitution, Template, Variable};
 use agent_config::{ConfigFile, ConfigFiles};
 use bytes::Bytes;
 use model::states::VariableSource as Source;
@@ -20,7 +20,7 @@ use opamp_proto::wire::{AgentConfigFile, AgentConfigMap, AgentRemoteConfig, Mess
 use super::Plan;
 use super::secrets::Secrets;
 
-/// Starts the hash of layers without a base, so that any server can tell that replacing them loses nothing.
+/// Hash prefix for layers without a base, so that any server can tell that replacing them loses nothing.
 const BASELESS: &[u8] = b"\x1a\x4e\x25\x00";
 /// Agents choose their layers by their attributes, so the number of combinations needs a bound.
 const MAX_CACHED: usize = 4096;
@@ -34,7 +34,7 @@ pub(super) fn is_baseless(hash: &[u8]) -> bool {
 type Key = Vec<Option<RevisionId>>;
 type Cached = Result<Arc<Composition>, String>;
 
-/// The compositions that agents have needed.
+/// Cache of compositions, filled on demand.
 #[derive(Debug, Default)]
 pub(super) struct Compositions(RwLock<HashMap<Key, Cached>>);
 
@@ -42,7 +42,7 @@ pub(super) struct Compositions(RwLock<HashMap<Key, Cached>>);
 pub(super) struct Composition {
     template: Template,
     values: Values,
-    /// The indexes are those of the revisions that it was made of.
+    /// Indexes refer to the revisions that were composed.
     pub(super) conflicts: Vec<Conflict>,
     pub(super) contents: Contents,
     has_base: bool,
@@ -54,7 +54,7 @@ pub(super) struct Composition {
 pub(super) struct Rendering {
     pub(super) composition: Arc<Composition>,
     secrets: Arc<Secrets>,
-    /// One for each hole.
+    /// One per template placeholder.
     values: Box<[Value]>,
 }
 
@@ -77,7 +77,7 @@ impl std::fmt::Debug for Rendering {
 }
 
 impl Compositions {
-    /// A copy with only those whose revisions are all `in_use`.
+    /// Returns a copy with only the entries whose revisions are all `in_use`.
     pub(super) fn retained(&self, in_use: impl Fn(&RevisionId) -> bool) -> Self {
         let mut all = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
         all.retain(|key, _| key.iter().flatten().all(&in_use));
@@ -88,12 +88,12 @@ impl Compositions {
         if let Some(known) = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
             return known.clone();
         }
-        let made = Composition::new(plan, &key).map(Arc::new);
+        let composition = Composition::new(plan, &key).map(Arc::new);
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= MAX_CACHED {
             all.clear();
         }
-        all.entry(key).or_insert(made).clone()
+        all.entry(key).or_insert(composition).clone()
     }
 }
 
@@ -114,8 +114,9 @@ impl Composition {
         let Composed { files, values, conflicts } = layers::compose(parts)?;
         let files = files.ok_or("its configurations only set variables; assign one with files")?;
         let template = Template::of(&files).map_err(|it| format!("{}: {}", it.file, it.message))?;
-        let is_fixed = |hole: &Hole| matches!(&hole.reference, Reference::Secret(name) if !values.secrets.contains_key(name));
-        let shared = template.holes().iter().all(is_fixed).then(|| plan.secrets.offer(&files).ok()).flatten();
+        let is_fixed = |hole: &Placeholder| matches!(&hole.reference, Reference::Secret(name) if !values.secrets.contains_key(name));
+        let shared =
+            template.placeholders().iter().all(is_fixed).then(|| plan.secrets.offer(&files).ok()).flatten();
         let shared = shared.map(|offer| {
             let map = AgentRemoteConfig::decode(offer.encode()).unwrap_or_default().config;
             ConfigOffer::with_hash(map.unwrap_or_default(), tagged(offer.hash(), has_base))
@@ -125,7 +126,7 @@ impl Composition {
 
     /// The variables that it uses, with repetitions.
     pub(super) fn variables(&self) -> impl Iterator<Item = &Variable> {
-        self.template.holes().iter().filter_map(|hole| hole.reference.variable())
+        self.template.placeholders().iter().filter_map(|hole| hole.reference.variable())
     }
 
     /// An agent's value of a variable. Attributes are consulted only for `${attr:KEY}`.
@@ -162,24 +163,24 @@ impl Composition {
                 Err(format!("it has no value for the variable {}; set that label or add a default", it.key))
             }
         };
-        let secret = |hole: &Hole, name: &str| {
+        let secret = |hole: &Placeholder, name: &str| {
             let name = self.values.secrets.get(name).map_or(name, String::as_str);
             let index = secrets.index(name).ok_or_else(|| {
                 format!("secret {name:?} not found; set it with `muster configs secrets set {name}`")
             })?;
-            hole.check(secrets.at(index).1).map_err(|why| format!("secret {name:?} {why}"))?;
+            hole.check(secrets.at(index).1).map_err(|reason| format!("secret {name:?} {reason}"))?;
             Ok::<_, String>(Value::Secret(index))
         };
-        let value = |hole: &Hole| match &hole.reference {
+        let value = |hole: &Placeholder| match &hole.reference {
             Reference::Secret(name) => secret(hole, name),
             Reference::Selected(before, it, after) => secret(hole, &format!("{before}{}{after}", find(it)?)),
             Reference::Variable(it) => {
                 let value = find(it)?;
-                hole.check(&value).map_err(|why| format!("its value of {} {why}", it.key))?;
+                hole.check(&value).map_err(|reason| format!("its value of {} {reason}", it.key))?;
                 Ok(Value::Text(value.into()))
             }
         };
-        let values = self.template.holes().iter().map(value).collect::<Result<_, String>>()?;
+        let values = self.template.placeholders().iter().map(value).collect::<Result<_, String>>()?;
         let rendering = Rendering { composition: self.clone(), secrets: secrets.clone(), values };
         let inserted: usize = (0..rendering.values.len()).map(|hole| rendering.text(hole).len()).sum();
         match self.template.size() + inserted <= MAX_BYTES {
@@ -200,13 +201,13 @@ impl Rendering {
     /// The files, with references in place of secrets.
     pub(super) fn files(&self) -> Option<ConfigFiles> {
         let files = self.composition.template.fill(|hole| match &self.values[hole] {
-            Value::Text(text) => Filling::Value(text),
-            Value::Secret(index) => Filling::Masked(self.secrets.at(*index).0),
+            Value::Text(text) => Substitution::Value(text),
+            Value::Secret(index) => Substitution::Masked(self.secrets.at(*index).0),
         });
         ConfigFiles::try_new(files).ok()
     }
 
-    /// The offer. Secrets enter its hash as keyed digests, so it lets nobody test guesses.
+    /// Builds the offer. Secrets enter its hash as keyed digests, so the hash cannot be used to test guesses.
     pub(super) fn offer(self: &Arc<Self>) -> Arc<ConfigOffer> {
         if let Some(shared) = &self.composition.shared {
             return shared.clone();
@@ -220,14 +221,14 @@ impl Rendering {
             hashed.extend((bytes.len() as u64).to_be_bytes());
             hashed.extend(bytes);
         }
-        // Nothing in it changes after it is made.
+        // The rendering is immutable, so it is unwind-safe.
         let this = AssertUnwindSafe(self.clone());
         ConfigOffer::deferred(tagged(&sha256(&hashed), self.composition.has_base), move || this.to_wire())
     }
 
     /// The files with their secrets.
     pub(super) fn to_wire(&self) -> AgentConfigMap {
-        let files = self.composition.template.fill(|hole| Filling::Value(self.text(hole))).into_iter();
+        let files = self.composition.template.fill(|hole| Substitution::Value(self.text(hole))).into_iter();
         let file = |ConfigFile { name, content_type, body }| {
             (name, AgentConfigFile { body: body.into(), content_type, ..AgentConfigFile::default() })
         };

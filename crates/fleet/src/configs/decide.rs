@@ -1,5 +1,5 @@
-//! One live agent: what it is to run, told to its session, and how far it is. Called with each report that matters,
-//! and whenever operators want something else.
+//! Computes a live agent's desired configuration, passes it to the session and tracks its progress. Runs on every
+//! relevant report and on every plan change.
 
 use std::sync::Arc;
 
@@ -11,35 +11,35 @@ use opamp_proto::server::OfferState;
 use opamp_server::StatusReport;
 
 use super::offers::Tracked;
-use super::placed::Placed;
+use super::placed::ConfigTracker;
 use super::plan::Plan;
 use super::stack::Stack;
-use super::{Configs, News};
+use super::{AgentUpdate, Configs};
 use crate::opamp::LiveAgent;
 
 impl Configs {
-    /// An agent reported something.
+    /// Handles an agent's status report.
     pub(crate) fn reported(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
         if let Some(health) = report.raw(Part::Health) {
             agent.data().set_health(health);
         }
         let changed = report.changed();
-        let decides =
+        let needs_matching =
             report.is_first() || changed.contains(Part::Description) || report.capabilities_changed();
-        let matters = [Part::RemoteConfigStatus, Part::Health, Part::EffectiveConfig];
-        if decides {
+        let relevant = [Part::RemoteConfigStatus, Part::Health, Part::EffectiveConfig];
+        if needs_matching {
             return self.decide(agent, Some(report));
         }
         let statuses = [Part::ConnectionSettingsStatus, Part::PackageStatuses, Part::Health];
         if statuses.into_iter().any(|part| changed.contains(part)) {
             self.update_offers(agent, Some(report), false);
         }
-        if matters.into_iter().any(|part| changed.contains(part)) {
-            self.hear(agent, report);
+        if relevant.into_iter().any(|part| changed.contains(part)) {
+            self.handle_status(agent, report);
         }
     }
 
-    /// Decides all of an agent's offers again, after its approval or credential changed.
+    /// Re-evaluates all of an agent's offers after its approval or credential changed.
     pub(crate) fn reconsider(&self, agent: &Arc<LiveAgent>) {
         self.decide(agent, None);
     }
@@ -50,29 +50,29 @@ impl Configs {
         self.update_offers(agent, report, true);
     }
 
-    /// Decides what an agent is to run. The plan is read while the agent is held: whoever comes later knows at least
-    /// as much, so an older plan never has the last word.
+    /// Computes an agent's desired configuration. The plan is read under the agent's lock, so a later call always sees
+    /// an equal or newer plan and a stale plan never wins.
     fn decide_config(&self, agent: &Arc<LiveAgent>, report: Option<&StatusReport<'_>>) {
-        let mut slot = agent.data().placed();
+        let mut slot = agent.data().config_tracker();
         let plan = self.plan();
         let description = report.and_then(|report| report.raw(Part::Description));
-        let is_long = description.is_some_and(|bytes| bytes.len() > opamp_proto::server::WHOLE_UP_TO);
-        if slot.is_none() && plan.is_empty() && !is_long {
+        let is_large = description.is_some_and(|bytes| bytes.len() > opamp_proto::server::WHOLE_UP_TO);
+        if slot.is_none() && plan.is_empty() && !is_large {
             return;
         }
         let is_new = slot.is_none();
-        let mut placed = slot.take().unwrap_or_else(|| Box::new(Placed::new()));
+        let mut placed = slot.take().unwrap_or_else(|| Box::new(ConfigTracker::new()));
         if let Some(description) = description {
-            placed.describe(description, !is_long);
+            placed.set_description(description, !is_large);
         }
         let attributes = agent.read(|session| {
             if is_new {
-                placed.recall(session, &plan.secrets.scrubber);
+                placed.load_status(session, &plan.secrets.scrubber);
             }
             placed.attributes(session)
         });
         if let Some(status) = report.and_then(|report| report.raw(Part::RemoteConfigStatus)) {
-            placed.say(status, &plan.secrets.scrubber);
+            placed.set_status(status, &plan.secrets.scrubber);
         }
         placed.bridge = bridge::is_bridge(&attributes).then(|| placed.bridge.take().unwrap_or_default());
         let has_pods = placed.bridge.is_some() || bridge::standalone::is_workload(&attributes);
@@ -83,31 +83,31 @@ impl Configs {
         let may_stack = plan.has_stacks() && approved && is_described(agent);
         let stack = may_stack.then(|| placed.stack_for(&plan, (uid, &attributes), desired)).flatten();
         let hash = |stack: &Option<Box<Stack>>| Some(stack.as_ref()?.offer(&plan, uid)?.hash().clone());
-        let by_itself = report.is_some_and(|report| !report.is_first())
+        let is_self_induced = report.is_some_and(|report| !report.is_first())
             && (desired != placed.desired || hash(&stack) != hash(&placed.stack));
-        placed.is_damped = by_itself && !self.may_change(agent.instance_uid());
+        placed.is_damped = is_self_induced && !self.may_change(agent.instance_uid());
         if !placed.is_damped {
             placed.winner = winner;
             set_desired(agent, &mut placed, desired);
-            // What is stored of its layers may be from before it connected.
+            // Its stored layers may predate this connection.
             let is_unknown = description.is_some() && placed.stack.is_none();
             self.set_stack(agent, &plan, &mut placed, stack, is_unknown);
         }
         self.offer(agent, &plan, &mut placed, report);
-        placed.reports_anew |= report.is_some_and(|report| runs_offer(agent, report));
-        placed.reports_anew |= ran_it_before(agent, &mut placed);
-        self.settle(agent, &plan, &mut placed);
+        placed.needs_drift_check |= report.is_some_and(|report| runs_offer(agent, report));
+        placed.needs_drift_check |= already_applied(agent, &mut placed);
+        self.update_place(agent, &plan, &mut placed);
         *slot = placed.is_needed().then_some(placed);
     }
 
-    /// Decides anew what an agent is to run about which this assignment decides: its revisions are others now, and
-    /// whom it matches is the same.
+    /// Recomputes the desired configuration of an agent controlled by this assignment, after its revisions changed but
+    /// its matching did not.
     pub(super) fn refresh(&self, agent: &Arc<LiveAgent>, id: AssignmentId) {
-        let mut slot = agent.data().placed();
-        let is_its = |placed: &&mut Box<Placed>| {
+        let mut slot = agent.data().config_tracker();
+        let is_affected = |placed: &&mut Box<ConfigTracker>| {
             placed.winner == Some(id) || placed.stack.as_ref().is_some_and(|stack| stack.has(id))
         };
-        let Some(placed) = slot.as_mut().filter(is_its) else { return };
+        let Some(placed) = slot.as_mut().filter(is_affected) else { return };
         let plan = self.plan();
         let desired = plan.desired(Slot::Config, agent.instance_uid(), placed.winner);
         let is_current = |stack: &Stack| stack.is_current(&plan, agent.instance_uid(), id);
@@ -117,12 +117,12 @@ impl Configs {
         set_desired(agent, placed, desired);
         self.restack(agent, &plan, placed);
         self.offer(agent, &plan, placed, None);
-        placed.reports_anew |= ran_it_before(agent, placed);
-        self.settle(agent, &plan, placed);
+        placed.needs_drift_check |= already_applied(agent, placed);
+        self.update_place(agent, &plan, placed);
     }
 
-    /// Works out an agent's layers and variables again, for the base that it has.
-    fn restack(&self, agent: &LiveAgent, plan: &Plan, placed: &mut Placed) {
+    /// Recomputes an agent's layers and variables for its current base.
+    fn restack(&self, agent: &LiveAgent, plan: &Plan, placed: &mut ConfigTracker) {
         let stack = (plan.has_stacks() && is_described(agent)).then(|| {
             let attributes = agent.read(|session| placed.attributes(session));
             placed.stack_for(plan, (agent.instance_uid(), &attributes), placed.desired)
@@ -130,12 +130,13 @@ impl Configs {
         self.set_stack(agent, plan, placed, stack.flatten(), false);
     }
 
-    /// Replaces an agent's stack, and reports the layers that it has lost: if `is_unknown`, all that it lacks.
+    /// Replaces an agent's stack and reports the layers that it lost. With `is_unknown`, reports every layer that it
+    /// lacks.
     fn set_stack(
         &self,
         agent: &LiveAgent,
         plan: &Plan,
-        placed: &mut Placed,
+        placed: &mut ConfigTracker,
         mut stack: Option<Box<Stack>>,
         is_unknown: bool,
     ) {
@@ -144,7 +145,7 @@ impl Configs {
         let any = if is_unknown && plan.has_stacks() { plan.assignments() } else { &[] };
         for slot in had.chain(any.iter().map(|one| one.slot).filter(|slot| slot.is_layer())) {
             if stack.as_ref().is_none_or(|new| new.layers().iter().all(|part| part.slot != slot)) {
-                self.note((uid, slot), News::of(&Tracked::UNMANAGED, healthy, false));
+                self.record_update((uid, slot), AgentUpdate::of(&Tracked::UNMANAGED, healthy, false));
             }
         }
         if let Some(new) = &mut stack {
@@ -156,24 +157,24 @@ impl Configs {
         placed.stack = stack;
     }
 
-    /// Asks the guard again about an offer that it held back.
+    /// Re-runs the guard on a withheld offer.
     pub(super) fn offer_again(&self, agent: &Arc<LiveAgent>) {
-        if let Some(placed) = agent.data().placed().as_mut() {
+        if let Some(placed) = agent.data().config_tracker().as_mut() {
             let plan = self.plan();
             self.offer(agent, &plan, placed, None);
-            self.settle(agent, &plan, placed);
+            self.update_place(agent, &plan, placed);
         }
     }
 
-    /// An agent said how it fares; what it is to run stays as it is.
-    fn hear(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
-        let mut slot = agent.data().placed();
+    /// Handles a status report that does not change the desired configuration.
+    fn handle_status(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
+        let mut slot = agent.data().config_tracker();
         let Some(placed) = slot.as_mut() else { return };
         let plan = self.plan();
         let status = report.raw(Part::RemoteConfigStatus);
-        status.iter().for_each(|status| placed.say(status, &plan.secrets.scrubber));
+        status.iter().for_each(|status| placed.set_status(status, &plan.secrets.scrubber));
         placed.is_idle = agent.data().is_idle();
-        // Whether layers may go without a base depends on what it holds.
+        // Whether layers may be offered without a base depends on its current configuration.
         let lacks_base = placed.stack.as_ref().is_some_and(|stack| stack.base().revision.is_none());
         if status.is_some() && lacks_base && !placed.is_damped {
             self.restack(agent, &plan, placed);
@@ -181,31 +182,38 @@ impl Configs {
         if status.is_some() || placed.pods.is_some() || matches!(placed.desired, Desired::Clear(_)) {
             self.offer(agent, &plan, placed, Some(report));
         }
-        placed.reports_anew |= runs_offer(agent, report);
-        placed.reports_anew |= ran_it_before(agent, placed);
-        let place = agent.read(|session| placed.judge(&plan, session));
-        // A rollout may wait for it, even if its state is the same: health counts too. And it may be to be compared.
-        let is_awaited = placed.desired.assignment().is_some() || placed.reports_anew;
+        placed.needs_drift_check |= runs_offer(agent, report);
+        placed.needs_drift_check |= already_applied(agent, placed);
+        let place = agent.read(|session| placed.compute_place(&plan, session));
+        // A rollout may be waiting for this agent even if its state is unchanged, because health counts too. A drift
+        // check may also be pending.
+        let is_awaited = placed.desired.assignment().is_some() || placed.needs_drift_check;
         if place != placed.place || is_awaited {
             placed.place = place;
-            self.tell(agent, placed);
+            self.record_base_update(agent, placed);
         }
-        self.tell_layers(agent, &plan, placed, true);
+        self.record_layer_updates(agent, &plan, placed, true);
     }
 
-    /// Notes how far the agent is, and whether that is news.
-    fn settle(&self, agent: &Arc<LiveAgent>, plan: &Plan, placed: &mut Placed) {
-        let place = agent.read(|session| placed.judge(plan, session));
-        if place != placed.place || placed.reports_anew {
+    /// Recomputes the agent's placement and queues an update if needed.
+    fn update_place(&self, agent: &Arc<LiveAgent>, plan: &Plan, placed: &mut ConfigTracker) {
+        let place = agent.read(|session| placed.compute_place(plan, session));
+        if place != placed.place || placed.needs_drift_check {
             placed.place = place;
-            self.tell(agent, placed);
+            self.record_base_update(agent, placed);
         }
-        self.tell_layers(agent, plan, placed, false);
+        self.record_layer_updates(agent, plan, placed, false);
     }
 
-    /// Reports the layers whose state has changed. One that is being rolled out hears of every report.
-    fn tell_layers(&self, agent: &LiveAgent, plan: &Plan, placed: &mut Placed, has_reported: bool) {
-        // Another offer gives the agent its time to answer again, in every rollout.
+    /// Queues updates for layers whose state changed. A layer that is being rolled out gets one for every report.
+    fn record_layer_updates(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        placed: &mut ConfigTracker,
+        has_reported: bool,
+    ) {
+        // A new offer restarts the agent's response deadline in every rollout.
         let is_restacked = std::mem::take(&mut placed.is_restacked);
         if placed.stack.is_none() {
             return;
@@ -213,7 +221,7 @@ impl Configs {
         let layers = agent.read(|session| placed.layers(plan, session, None));
         for (part, tracked) in placed.stack.iter_mut().flat_map(|stack| &mut stack.parts[1..]).zip(layers) {
             let now = (tracked.place.state, tracked.standing);
-            let before = part.told.replace(now);
+            let before = part.last_reported.replace(now);
             let assignment = tracked.desired.assignment().and_then(|id| plan.assignment(id));
             let is_watched = assignment.is_some_and(|one| one.state == AssignmentState::Rolling);
             let has_reason = matches!(now.0, ConfigState::Failed | ConfigState::NotConfigurable);
@@ -221,50 +229,57 @@ impl Configs {
                 || has_reason
                 || (is_watched && (has_reported || is_restacked || before != Some(now)))
             {
-                let news = News::of(&tracked, agent.data().health(), is_restacked);
-                self.note((agent.instance_uid(), part.slot), news);
+                let update = AgentUpdate::of(&tracked, agent.data().health(), is_restacked);
+                self.record_update((agent.instance_uid(), part.slot), update);
             }
         }
     }
 
-    fn tell(&self, agent: &LiveAgent, placed: &Placed) {
-        let news = News {
+    fn record_base_update(&self, agent: &LiveAgent, placed: &ConfigTracker) {
+        let update = AgentUpdate {
             place: placed.place.clone(),
             standing: agent.read(|session| placed.standing(session)),
             healthy: agent.data().health(),
             was_healthy: placed.was_healthy,
             fault: None,
             progressed: placed.is_restacked,
-            reports_anew: placed.reports_anew,
+            reports_anew: placed.needs_drift_check,
         };
-        self.note((agent.instance_uid(), Slot::Config), news);
+        self.record_update((agent.instance_uid(), Slot::Config), update);
     }
 
-    /// Finds the offer for what the agent is to run, and hands it to the guard, which alone tells the session.
-    fn offer(&self, agent: &LiveAgent, plan: &Plan, placed: &mut Placed, report: Option<&StatusReport<'_>>) {
+    /// Looks up the offer for the desired configuration and passes it to the guard. Only the guard updates the session.
+    fn offer(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        placed: &mut ConfigTracker,
+        report: Option<&StatusReport<'_>>,
+    ) {
         let uid = agent.instance_uid();
         let offer = match &placed.stack {
             Some(stack) => stack.offer(plan, uid).cloned(),
             None => plan.offer(uid, placed.desired).cloned(),
         };
-        (placed.offer, placed.is_idle) = (offer.clone(), agent.data().is_idle());
+        placed.offer = offer.clone();
+        placed.is_idle = agent.data().is_idle();
         let known = self.rejections.get(uid);
         let rejection = placed.update_rejection(known.clone(), offer.as_ref().map(|offer| &offer.hash()[..]));
-        // Until a reconnected agent has described itself, what it is to run is provisional.
+        // Until a reconnected agent has described itself, its desired configuration is provisional.
         if rejection != known && is_described(agent) {
             self.rejections.set(uid, rejection);
         }
         self.guard(agent, plan, placed, report);
     }
 
-    /// What an agent is to run, if it says that it does and its effective configuration was not compared with that yet.
-    /// The number is for [`Self::compared`].
-    pub(super) fn to_compare(&self, agent: &Arc<LiveAgent>) -> Option<(u64, ConfigFiles)> {
-        let mut slot = agent.data().placed();
+    /// Returns the desired files if the agent reports them as applied and a drift check is pending. Pass the
+    /// fingerprint to `finish_drift_check`.
+    pub(super) fn begin_drift_check(&self, agent: &Arc<LiveAgent>) -> Option<(u64, ConfigFiles)> {
+        let mut slot = agent.data().config_tracker();
         let placed = slot.as_mut()?;
-        let says_so = matches!(placed.place.state, ConfigState::InSync | ConfigState::Drifted);
-        let fingerprint = placed.fingerprint().filter(|_| placed.reports_anew && says_so)?;
-        placed.reports_anew = false;
+        let claims_applied = matches!(placed.place.state, ConfigState::InSync | ConfigState::Drifted);
+        let fingerprint = placed.fingerprint().filter(|_| placed.needs_drift_check && claims_applied)?;
+        placed.needs_drift_check = false;
         let files = match placed.stack.as_ref().and_then(|stack| stack.rendering()) {
             Some(rendering) => rendering.files(),
             None => self.plan().revision(placed.desired.revision()?)?.files.clone(),
@@ -272,12 +287,12 @@ impl Configs {
         Some((fingerprint, files?))
     }
 
-    /// The effective configuration was compared.
-    pub(super) fn compared(&self, agent: &Arc<LiveAgent>, fingerprint: u64, drifted: bool) {
-        let mut slot = agent.data().placed();
+    /// Records the result of a drift check.
+    pub(super) fn finish_drift_check(&self, agent: &Arc<LiveAgent>, fingerprint: u64, drifted: bool) {
+        let mut slot = agent.data().config_tracker();
         if let Some(placed) = slot.as_mut().filter(|placed| placed.fingerprint() == Some(fingerprint)) {
             placed.drifted = drifted;
-            self.settle(agent, &self.plan(), placed);
+            self.update_place(agent, &self.plan(), placed);
         }
     }
 }
@@ -286,31 +301,32 @@ fn is_described(agent: &LiveAgent) -> bool {
     agent.read(|session| session.part(Part::Description).is_some())
 }
 
-fn set_desired(agent: &LiveAgent, placed: &mut Placed, desired: Desired) {
+fn set_desired(agent: &LiveAgent, placed: &mut ConfigTracker, desired: Desired) {
     if placed.desired != desired {
         placed.desired = desired;
-        (placed.drifted, placed.held_before) = (false, None);
+        placed.drifted = false;
+        placed.preapplied = None;
         placed.was_healthy = agent.data().health() != Some(false);
     }
 }
 
-/// Whether an agent turned out to hold what it is to run before it was told: then what it reported last is what it runs,
-/// whenever it reported that. True once for each offer.
-fn ran_it_before(agent: &LiveAgent, placed: &mut Placed) -> bool {
-    let is_unasked = |state| matches!(state, OfferState::Settled { times: 0 });
+/// Whether the agent already had the desired configuration before it was offered. Its last effective configuration is
+/// then current, however old. Returns `true` once per offer.
+fn already_applied(agent: &LiveAgent, placed: &mut ConfigTracker) -> bool {
+    let was_never_sent = |state| matches!(state, OfferState::Settled { times: 0 });
     let held = agent.read(|session| {
         session.part(Part::EffectiveConfig).is_some()
-            && session.offered().is_some_and(|(_, state)| is_unasked(state))
+            && session.offered().is_some_and(|(_, state)| was_never_sent(state))
     });
     let held = placed.fingerprint().filter(|_| held);
-    held.is_some() && std::mem::replace(&mut placed.held_before, held) != held
+    held.is_some() && std::mem::replace(&mut placed.preapplied, held) != held
 }
 
-/// Whether a report has the effective configuration of an agent that was told what to run: what it ran before says
-/// nothing about that.
+/// Whether a report carries an effective configuration from after the offer was sent. Earlier ones say nothing about
+/// the offer.
 fn runs_offer(agent: &LiveAgent, report: &StatusReport<'_>) -> bool {
     use OfferState as O;
-    let was_told = |state| matches!(state, O::Sent { .. } | O::Settled { .. });
+    let was_sent = |state| matches!(state, O::Sent { .. } | O::Settled { .. });
     report.raw(Part::EffectiveConfig).is_some()
-        && agent.read(|session| session.offered().is_some_and(|(_, state)| was_told(state)))
+        && agent.read(|session| session.offered().is_some_and(|(_, state)| was_sent(state)))
 }

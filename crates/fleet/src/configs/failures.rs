@@ -1,22 +1,22 @@
-//! Who failed within the last hour, and why: the figure that a console shows beside the states of now. In memory: after
-//! a restart it begins with what fails then, since no row says when something failed.
+//! Configuration failures of the last hour and their reasons, shown in the console beside the current states. Held in
+//! memory only: the store has no failure times, so tracking starts over after a restart.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use model::{ConfigState, Place, UnixMillis};
+use model::{ConfigPlacement, ConfigState, UnixMillis};
 use opamp_proto::InstanceUid;
 
-/// How long a failure is recent.
-pub(crate) const RECENT: Duration = Duration::from_secs(3600);
-/// The most that are remembered; when there are more, the fleet has one problem and its reason is known.
-const MAX: usize = 200_000;
+/// How long a failure counts as recent.
+pub(crate) const RECENT_WINDOW: Duration = Duration::from_secs(3600);
+/// Maximum number of tracked failures. Beyond this, the problem is fleet-wide and its reason is already recorded.
+const MAX_TRACKED: usize = 200_000;
 
-/// Agents that fail, and since when.
+/// Failing agents and the time each failure began.
 #[derive(Debug, Default)]
-pub(crate) struct Failures(Mutex<HashMap<InstanceUid, (UnixMillis, Place)>>);
+pub(crate) struct Failures(Mutex<HashMap<InstanceUid, (UnixMillis, ConfigPlacement)>>);
 
 /// Agents that failed for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,37 +27,44 @@ pub(crate) struct FailureGroup {
 }
 
 impl Failures {
-    fn all(&self) -> MutexGuard<'_, HashMap<InstanceUid, (UnixMillis, Place)>> {
+    fn all(&self) -> MutexGuard<'_, HashMap<InstanceUid, (UnixMillis, ConfigPlacement)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How far an agent is now. `stood`: how far it was stored to be before, for one that failed before this start.
-    pub(super) fn note(&self, uid: InstanceUid, place: &Place, stood: Option<&Place>, now: UnixMillis) {
+    /// Records an agent's placement. `stored` is its persisted placement, which identifies failures from before this
+    /// server started.
+    pub(super) fn record(
+        &self,
+        uid: InstanceUid,
+        place: &ConfigPlacement,
+        stored: Option<&ConfigPlacement>,
+        now: UnixMillis,
+    ) {
         let mut all = self.all();
         if place.state != ConfigState::Failed {
             all.remove(&uid);
             return;
         }
-        let is_full = all.len() >= MAX;
+        let is_full = all.len() >= MAX_TRACKED;
         match all.entry(uid) {
             Entry::Occupied(known) if known.get().1 == *place => {}
             Entry::Occupied(mut known) => drop(known.insert((now, place.clone()))),
-            // When that was nobody knows any more.
-            Entry::Vacant(_) if stood == Some(place) || is_full => {}
-            Entry::Vacant(free) => drop(free.insert((now, place.clone()))),
+            // The time of that failure is unknown.
+            Entry::Vacant(_) if stored == Some(place) || is_full => {}
+            Entry::Vacant(vacant) => drop(vacant.insert((now, place.clone()))),
         }
     }
 
-    /// Whether it is known how an agent stood: nobody needs to look it up.
-    pub(super) fn knows(&self, uid: InstanceUid) -> bool {
+    /// Whether an agent is tracked, so that its stored placement need not be read.
+    pub(super) fn contains(&self, uid: InstanceUid) -> bool {
         self.all().contains_key(&uid)
     }
 
-    /// The most frequent reasons of agents that failed recently and fail still, at most `limit`.
+    /// Returns up to `limit` of the most frequent reasons among recent, unresolved failures.
     pub(crate) fn groups(&self, now: UnixMillis, limit: usize) -> Vec<FailureGroup> {
         let mut groups: HashMap<String, (u64, InstanceUid)> = HashMap::new();
         let mut all = self.all();
-        all.retain(|_, (at, _)| now.since(*at) < RECENT);
+        all.retain(|_, (at, _)| now.since(*at) < RECENT_WINDOW);
         for (uid, (_, place)) in all.iter() {
             match groups.get_mut(&place.reason) {
                 Some((agents, example)) => (*agents, *example) = (*agents + 1, (*example).min(*uid)),
@@ -81,17 +88,22 @@ mod tests {
         InstanceUid::try_from_slice(&[number; 16]).unwrap()
     }
 
-    fn failed(reason: &str) -> Place {
-        Place { state: ConfigState::Failed, assignment: None, revision: None, reason: reason.to_owned() }
+    fn failed(reason: &str) -> ConfigPlacement {
+        ConfigPlacement {
+            state: ConfigState::Failed,
+            assignment: None,
+            revision: None,
+            reason: reason.to_owned(),
+        }
     }
 
     #[test]
     fn failures_are_grouped_by_their_reason_for_an_hour_or_until_they_are_repaired() {
         let (failures, now) = (Failures::default(), UnixMillis(0));
         for (number, reason) in [(2, "a"), (1, "a"), (3, "b"), (4, "c")] {
-            failures.note(uid(number), &failed(reason), None, now);
+            failures.record(uid(number), &failed(reason), None, now);
         }
-        failures.note(uid(4), &Place::UNMANAGED, None, now);
+        failures.record(uid(4), &ConfigPlacement::UNMANAGED, None, now);
         let group = |reason: &str, agents, example| FailureGroup {
             reason: reason.to_owned(),
             agents,
@@ -99,18 +111,18 @@ mod tests {
         };
         assert_eq!(failures.groups(now, 10), [group("a", 2, 1), group("b", 1, 3)]);
         assert_eq!(failures.groups(now, 1), [group("a", 2, 1)]);
-        // What is said again is not newer.
+        // Repeating a failure does not refresh its time.
         let later = now.after(Duration::from_secs(3000));
-        failures.note(uid(3), &failed("b"), None, later);
-        failures.note(uid(1), &failed("other"), None, later);
-        assert_eq!(failures.groups(now.after(RECENT), 10), [group("other", 1, 1)]);
+        failures.record(uid(3), &failed("b"), None, later);
+        failures.record(uid(1), &failed("other"), None, later);
+        assert_eq!(failures.groups(now.after(RECENT_WINDOW), 10), [group("other", 1, 1)]);
     }
 
     #[test]
-    fn what_failed_before_this_start_is_not_called_recent() {
+    fn failures_from_before_startup_are_not_recent() {
         let failures = Failures::default();
-        failures.note(uid(1), &failed("a"), Some(&failed("a")), UnixMillis(0));
-        failures.note(uid(2), &failed("b"), Some(&failed("a")), UnixMillis(0));
+        failures.record(uid(1), &failed("a"), Some(&failed("a")), UnixMillis(0));
+        failures.record(uid(2), &failed("b"), Some(&failed("a")), UnixMillis(0));
         let reasons: Vec<_> = failures.groups(UnixMillis(0), 10).into_iter().map(|one| one.reason).collect();
         assert_eq!(reasons, ["b"]);
     }

@@ -1,9 +1,9 @@
-//! The last check before a session gets a configuration to offer, whatever decided on it: an offer removes nothing that
-//! no operator asked to remove. If that is not certain, nothing is offered and the agent's state has the reason.
+//! The final check before a session is given a configuration offer: an offer must not remove anything that an operator
+//! did not ask to remove. If that is uncertain, the offer is withheld and the agent's state shows why.
 //!
-//! An offer to an OpAMP Bridge is composed from the effective configuration in the report at hand, never from the stored
-//! one, which may be stale and has no secrets. So each offer starts with a request for the Bridge's full state. It keeps
-//! the revision's hash, so a change to the other resources is no reason to offer it again.
+//! An offer to an OpAMP Bridge is composed from the effective configuration in the current report, never from the
+//! stored one, which may be stale and has no secrets. So each offer starts with a request for the Bridge's full state.
+//! The offer keeps the revision's hash, so changes to other resources do not trigger a new offer.
 
 mod pods;
 
@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use agent_config::bridge::{self, Change, Files};
 use bytes::Bytes;
-use model::assignment::{By, Desired};
+use model::assignment::{Desired, DesiredSource};
 use model::{Assignment, AssignmentState, UnixMillis};
 use opamp_proto::Part;
 use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
 use opamp_server::StatusReport;
 
-use super::placed::{Placed, fit_for_people};
+use super::placed::{ConfigTracker, sanitize_text};
 use super::stack::Stack;
 use super::{Configs, Plan};
 use crate::opamp::LiveAgent;
@@ -29,26 +29,26 @@ pub(super) use pods::Pods;
 const AWAITING_REPORT: &str = "waiting for the Bridge to report its current resources";
 const SAVING: &str = "saving the Bridge's resources for a rollback";
 
-/// Why an agent is not offered what it is to run.
+/// Why an agent is not offered its desired configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Withheld {
-    /// It cannot take it.
+    /// The agent cannot accept it.
     Unsuitable(String),
     /// An offer is not safe yet.
     Pending(String),
-    /// It has nothing from this assignment that could be taken back.
+    /// The agent has nothing from this assignment to clear.
     Unneeded,
 }
 
 /// A revision's hash and the start of its rollout.
 pub(super) type Attempt = (Bytes, UnixMillis);
 
-/// Kept with a live Bridge.
+/// Guard state for a connected Bridge.
 #[derive(Debug, Default)]
 pub(super) struct Bridge {
     /// The resources in its latest health report.
     listed: BTreeSet<String>,
-    /// Whether it was asked for its effective configuration and has not answered.
+    /// Whether a request for its effective configuration is outstanding.
     asked: bool,
     /// The hash of the last offer, and the resources that offers create and no report has shown yet.
     creating: (Bytes, Files),
@@ -60,12 +60,13 @@ pub(super) struct Bridge {
 type Verdict = Result<Option<Arc<ConfigOffer>>, Withheld>;
 
 impl Configs {
-    /// Tells the session what it may offer of `placed.offer`. A connection is not woken for nothing (S12).
+    /// Gives the session the permitted form of `placed.offer`. Does not wake the connection if the offer is unchanged
+    /// (S12).
     pub(super) fn guard(
         &self,
         agent: &LiveAgent,
         plan: &Plan,
-        placed: &mut Placed,
+        placed: &mut ConfigTracker,
         report: Option<&StatusReport<'_>>,
     ) {
         let refusal = refusal(agent, plan, placed);
@@ -74,7 +75,7 @@ impl Configs {
             let is_sent = |offer: &Arc<ConfigOffer>| {
                 agent.read(|session| {
                     session.config_hash() == Some(&offer.hash()[..])
-                        || session.offered().is_some_and(|(told, _)| told.hash() == offer.hash())
+                        || session.offered().is_some_and(|(offered, _)| offered.hash() == offer.hash())
                 })
             };
             pods.observe(report, wanted.as_ref().is_some_and(is_sent));
@@ -96,7 +97,7 @@ impl Configs {
         placed.withheld = refusal.map(Withheld::Unsuitable).or_else(|| verdict.clone().err()).map(Box::new);
         let offer = verdict.ok().flatten();
         placed.was_offered |= offer.is_some();
-        if agent.read(|session| session.offered().map(|(told, _)| told) != offer.as_ref()) {
+        if agent.read(|session| session.offered().map(|(offered, _)| offered) != offer.as_ref()) {
             agent.offer_config(offer);
         }
     }
@@ -110,29 +111,29 @@ impl Configs {
         report: Option<&StatusReport<'_>>,
     ) -> Verdict {
         let (reported, is_relisted) = bridge.observe(report);
-        let (held, told) = agent.read(|session| {
+        let (applied_hash, offered) = agent.read(|session| {
             (
                 session.config_hash().unwrap_or_default().to_vec(),
-                session.offered().map(|(told, _)| told.clone()),
+                session.offered().map(|(offered, _)| offered.clone()),
             )
         });
-        if bridge.creating.0 == held {
+        if bridge.creating.0 == applied_hash {
             bridge.creating.1.clear();
         }
-        let restored = plan.baselines.resources(agent.instance_uid(), &held);
+        let restored = plan.baselines.resources(agent.instance_uid(), &applied_hash);
         // A rollback restores resources even if the assignment that decides next has nothing to offer.
         let (desired, wanted) = match wanted {
             Some(wanted) => (desired, wanted),
             None if restored.is_some() => (Desired::Unmanaged, plan.empty.clone()),
             None => return Ok(None),
         };
-        let (hash, told) = (wanted.hash(), told.filter(|told| told.hash() == wanted.hash()));
-        if *hash == held {
-            // The session sends nothing that the agent holds.
-            return Ok(told.or(Some(wanted)));
+        let (hash, offered) = (wanted.hash(), offered.filter(|offered| offered.hash() == wanted.hash()));
+        if *hash == applied_hash {
+            // The session does not send an offer that the agent already has.
+            return Ok(offered.or(Some(wanted)));
         }
         let is_rollback = restored.is_some();
-        let mut change = change(agent, plan, (desired, &wanted), &held, restored.unwrap_or_default());
+        let mut change = change(agent, plan, (desired, &wanted), &applied_hash, restored.unwrap_or_default());
         if let Some(stack) = stack {
             change.delete = stack.deletions(plan);
         }
@@ -141,17 +142,18 @@ impl Configs {
         }
         let Some(reported) = reported else {
             let is_status = report.is_some_and(|report| report.changed().contains(Part::RemoteConfigStatus));
-            if told.is_some() && !is_relisted && !is_status {
-                return Ok(told);
+            if offered.is_some() && !is_relisted && !is_status {
+                return Ok(offered);
             }
             if !std::mem::replace(&mut bridge.asked, true) {
                 agent.request_effective_config();
             }
             return Err(Withheld::Pending(AWAITING_REPORT.to_owned()));
         };
-        let mut config_map =
-            change.offer(&reported, &bridge.listed).map_err(|why| Withheld::Pending(fit_for_people(&why)))?;
-        if let Desired::Revision(By::Assignment(id), revision) = desired
+        let mut config_map = change
+            .offer(&reported, &bridge.listed)
+            .map_err(|reason| Withheld::Pending(sanitize_text(&reason)))?;
+        if let Desired::Revision(DesiredSource::Assignment(id), revision) = desired
             && let Some(attempt) = plan.assignment(id).map(|one| (hash.clone(), one.rollout_started))
             && !is_rollback
             && bridge.saved.as_ref() != Some(&attempt)
@@ -170,7 +172,7 @@ impl Configs {
 }
 
 impl Bridge {
-    /// Takes in a report. Returns its effective configuration, and whether its health lists other resources.
+    /// Processes a report. Returns its effective configuration and whether the resource list in its health changed.
     fn observe(&mut self, report: Option<&StatusReport<'_>>) -> (Option<Files>, bool) {
         let Some(report) = report else { return (None, false) };
         let listed = report.part(Part::Health).map(bridge::listed).filter(|listed| *listed != self.listed);
@@ -182,8 +184,8 @@ impl Bridge {
     }
 }
 
-/// Why the agent cannot take the revision that it is to run, or that it is waiting for.
-fn refusal(agent: &LiveAgent, plan: &Plan, placed: &Placed) -> Option<String> {
+/// Returns why the agent cannot accept its desired or upcoming revision.
+fn refusal(agent: &LiveAgent, plan: &Plan, placed: &ConfigTracker) -> Option<String> {
     let revision = match placed.lead() {
         Desired::Waiting(id) => plan.assignment(id).and_then(Assignment::goal),
         other => other.revision(),
@@ -192,9 +194,9 @@ fn refusal(agent: &LiveAgent, plan: &Plan, placed: &Placed) -> Option<String> {
     let (is_described, capabilities) =
         agent.read(|session| (session.part(Part::Description).is_some(), session.capabilities()));
     if is_bridge && !capabilities.has(Bit::ReportsEffectiveConfig) {
-        let why = "the Bridge does not report its resources, so an offer could delete them; enable its \
+        let reason = "the Bridge does not report its resources, so an offer could delete them; enable its \
                    ReportsEffectiveConfig capability";
-        return Some(why.to_owned());
+        return Some(reason.to_owned());
     }
     match &known.contents {
         Some(contents) => contents.refusal(is_bridge).filter(|_| is_described),
@@ -207,24 +209,31 @@ fn is_clearing(plan: &Plan, desired: Desired) -> bool {
     assignment.is_some_and(|one| one.state == AssignmentState::Clearing)
 }
 
-fn for_others(agent: &LiveAgent, plan: &Plan, placed: &Placed, wanted: Option<Arc<ConfigOffer>>) -> Verdict {
+fn for_others(
+    agent: &LiveAgent,
+    plan: &Plan,
+    placed: &ConfigTracker,
+    wanted: Option<Arc<ConfigOffer>>,
+) -> Verdict {
     agent.read(|session| {
-        let held = session.config_hash().unwrap_or_default();
-        let never_had_any =
-            held.is_empty() && session.is_complete() && session.capabilities().has(Bit::ReportsRemoteConfig);
+        let applied_hash = session.config_hash().unwrap_or_default();
+        let never_had_any = applied_hash.is_empty()
+            && session.is_complete()
+            && session.capabilities().has(Bit::ReportsRemoteConfig);
         if never_had_any && !placed.was_offered && is_clearing(plan, placed.lead()) {
             return Err(Withheld::Unneeded);
         }
-        Ok(wanted.or_else(|| plan.stranded(session.uid(), held)))
+        Ok(wanted.or_else(|| plan.stranded(session.uid(), applied_hash)))
     })
 }
 
-/// What operators asked a Bridge to do. `held` is the hash that it reports, and `set` what a rollback restores.
+/// Returns the change that operators requested on a Bridge. `applied_hash` is the hash that it reports, and `set` is
+/// what a rollback restores.
 fn change(
     agent: &LiveAgent,
     plan: &Plan,
     (desired, wanted): (Desired, &ConfigOffer),
-    held: &[u8],
+    applied_hash: &[u8],
     mut set: Files,
 ) -> Change {
     let contents = |id| plan.revision(id)?.contents.as_ref();
@@ -237,7 +246,7 @@ fn change(
         // Only what this Bridge has from the assignment: one that connects later was in no plan.
         Desired::Clear(id) if is_clearing(plan, desired) => plan
             .given(id, agent.instance_uid())
-            .find(|id| plan.has_hash(*id, held))
+            .find(|id| plan.has_hash(*id, applied_hash))
             .and_then(contents)
             .map(|contents| contents.resources.clone()),
         _ => None,

@@ -1,4 +1,4 @@
-//! The part of a preview that says what a change would delete, stop or withhold. `guard` enforces the same rules.
+//! Previews what a change would delete, stop or withhold. `guard` enforces the same rules.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,10 +19,10 @@ const NO_PIPELINES: &str = "the revision has no pipelines, so it stops unless it
 const CLEARED: &str =
     "it gets the empty configuration; only Muster's supervisor then keeps local pipelines running";
 
-/// The agents that would be offered nothing: whether each is connected, and why.
+/// Agents whose offer would be withheld, with their connection state and the reason.
 pub(super) type Refused = HashMap<InstanceUid, (Affected, String)>;
 
-/// The agents that an assignment decides about.
+/// Returns the set of agents that an assignment controls.
 fn scope(plan: &Plan, proposal: Proposal<'_>) -> Scope {
     let query = preview_query(plan, proposal, RevisionId(0), 0);
     let stronger = query.stronger.into_iter().map(|(_, selector)| selector).collect();
@@ -33,8 +33,11 @@ fn add(list: &mut ImpactList, agent: &Affected, detail: &str, limit: u32) {
     list.total += 1;
     if list.items.len() < limit as usize {
         let mut item = ImpactItem::default();
-        (item.instance_uid, item.connected) = (agent.uid.to_string(), agent.connected);
-        (item.name, item.host, item.detail) = (agent.name.clone(), agent.host.clone(), detail.to_owned());
+        item.instance_uid = agent.uid.to_string();
+        item.connected = agent.connected;
+        item.name = agent.name.clone();
+        item.host = agent.host.clone();
+        item.detail = detail.to_owned();
         list.items.push(item);
     }
 }
@@ -43,14 +46,14 @@ fn contents(plan: &Plan, revision: Option<RevisionId>) -> Option<&Contents> {
     plan.revision(revision?)?.contents.as_ref()
 }
 
-/// A change whose impact is asked for.
+/// The change being previewed.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Planned<'a> {
     Assignment(Proposal<'a>),
     Pin(InstanceUid),
 }
 
-/// Adds up the impact of one revision.
+/// Accumulates the impact of one revision.
 struct Estimate {
     before: Arc<Plan>,
     /// The plan after the change and all rollouts in progress.
@@ -60,7 +63,7 @@ struct Estimate {
     limit: u32,
     impact: Impact,
     refused: Refused,
-    /// For each conflict, on how many agents.
+    /// Number of agents affected by each conflict.
     conflicts: BTreeMap<String, u64>,
 }
 
@@ -70,13 +73,13 @@ impl Estimate {
         let (impact, limit, unreadable) = (&mut self.impact, self.limit, Contents::default());
         let new = contents(&self.after, Some(self.revision)).unwrap_or(&unreadable);
         let stack = stored.map(|stored| stored.stack(&self.after));
-        let lacks = stack.as_ref().and_then(|stack| match &stack.outcome {
-            Outcome::Withheld(why) => Some(why.clone()),
+        let stack_refusal = stack.as_ref().and_then(|stack| match &stack.outcome {
+            Outcome::Withheld(reason) => Some(reason.clone()),
             _ => {
                 stack.parts.iter().find(|part| part.slot == self.slot)?.refusal.as_deref().map(str::to_owned)
             }
         });
-        if let Some(reason) = new.refusal(agent.is_bridge).or(lacks) {
+        if let Some(reason) = new.refusal(agent.is_bridge).or(stack_refusal) {
             add(&mut impact.withheld, &agent, &reason, limit);
             self.refused.insert(agent.uid, (agent, reason));
             return;
@@ -120,7 +123,7 @@ impl Configs {
                 (Scope::Agent(uid), Slot::Config)
             }
         };
-        after.learn(&self.store).await?;
+        after.load_revisions(&self.store).await?;
         let is_harmless = |new: &Contents| new.has_pipelines && new.refusal(false).is_none();
         let concerns_all = after.has_stacks() || !contents(&after, Some(revision)).is_some_and(is_harmless);
         let agents = self.store.affected_agents(scope, bridge::selectors(), concerns_all).await?;
@@ -128,20 +131,21 @@ impl Configs {
         let stored = self.stored_agents(uids).await?;
         let (impact, refused, conflicts) = Default::default();
         let mut estimate = Estimate { before, after, slot, revision, limit, impact, refused, conflicts };
-        let add_up = move || {
+        let accumulate = move || {
             for agent in agents {
                 let stored = stored.get(&agent.uid);
                 estimate.add(agent, stored);
             }
             let conflict = |(detail, agents)| {
                 let mut conflict = LayerConflict::default();
-                (conflict.detail, conflict.agents) = (detail, agents);
+                conflict.detail = detail;
+                conflict.agents = agents;
                 conflict
             };
             estimate.impact.conflicts = estimate.conflicts.into_iter().map(conflict).collect();
             (estimate.impact, estimate.refused)
         };
-        tokio::task::spawn_blocking(add_up).await.map_err(|_| StoreError::Missing("the preview"))
+        tokio::task::spawn_blocking(accumulate).await.map_err(|_| StoreError::Missing("the preview"))
     }
 
     /// The impact of clearing an assignment.
@@ -157,15 +161,15 @@ impl Configs {
         for agent in
             self.store.affected_agents(scope(&plan, assignment.into()), bridge::selectors(), true).await?
         {
-            let suits = |contents: &&Contents| contents.refusal(agent.is_bridge).is_none();
+            let is_accepted = |contents: &&Contents| contents.refusal(agent.is_bridge).is_none();
             if agent.is_bridge {
                 let given =
-                    plan.given(id, agent.uid).filter_map(|id| contents(&plan, Some(id))).filter(suits);
+                    plan.given(id, agent.uid).filter_map(|id| contents(&plan, Some(id))).filter(is_accepted);
                 let names: BTreeSet<_> = given.flat_map(|contents| &contents.resources).collect();
                 names.iter().for_each(|name| add(&mut impact.deleted_resources, &agent, name, u32::MAX));
             } else if !assignment.slot.is_layer() {
                 let given = contents(&plan, plan.desired(Slot::Config, agent.uid, Some(id)).revision());
-                if given.filter(suits).is_some_and(|contents| contents.is_collector) {
+                if given.filter(is_accepted).is_some_and(|contents| contents.is_collector) {
                     add(&mut impact.stopped_collectors, &agent, CLEARED, limit);
                 }
             }

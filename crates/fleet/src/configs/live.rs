@@ -1,9 +1,9 @@
-//! The live agents of an assignment: told anew what to run, and looked at for their faults.
+//! Operations on an assignment's connected agents: recomputing their offers and collecting their faults.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::assignment::rollout::ANSWER_WITHIN;
+use model::assignment::rollout::APPLY_TIMEOUT;
 use model::assignment::{FaultKind, Rollout};
 use model::{Assignment, AssignmentId, Grant, RevisionId, Slot};
 use opamp_proto::InstanceUid;
@@ -15,18 +15,18 @@ use super::{Configs, Plan};
 use crate::opamp::{Endpoint, LiveAgent};
 
 impl Configs {
-    /// Decides about every live agent anew: some milliseconds for each thousand.
+    /// Re-evaluates every connected agent. Takes a few milliseconds per thousand agents.
     pub(super) async fn decide_all(server: &Server<Endpoint>) {
         let configs = server.handler().configs.clone();
         server.visit(live(server), move |agent| configs.decide(agent, None)).await;
     }
 
-    /// The same for the agents about which an assignment decides, where it decides about the same ones as before.
+    /// Refreshes the agents controlled by an assignment whose matching has not changed.
     pub(super) async fn refresh_all(server: &Server<Endpoint>, id: AssignmentId) {
         Self::refresh_some(server, live(server), id).await;
     }
 
-    /// The same for some of them.
+    /// Like `refresh_all`, for the given agents.
     pub(super) async fn refresh_some(
         server: &Server<Endpoint>,
         agents: Vec<Arc<LiveAgent>>,
@@ -42,57 +42,66 @@ impl Configs {
         }
     }
 
-    /// The agents of a rollout whose faults are open: those that it released, or all when it was for all at once.
+    /// Returns a rollout's agents with open faults, from those released so far or from all agents in an immediate
+    /// rollout.
     pub(super) fn faulty(
         &self,
         server: &Server<Endpoint>,
         plan: &Plan,
         assignment: &Assignment,
     ) -> Vec<InstanceUid> {
-        // Whose silence or absence stopped it is forgiven, although the pause began its time anew.
+        // Also forgive the agents whose silence or absence caused the pause, although the pause restarted their
+        // deadline.
         let is_silence = assignment
             .pause
             .as_ref()
             .is_some_and(|fault| matches!(fault.kind, FaultKind::NoAnswer | FaultKind::Left));
-        let now = clock::now().after(if is_silence { ANSWER_WITHIN } else { Duration::ZERO });
+        let now = clock::now().after(if is_silence { APPLY_TIMEOUT } else { Duration::ZERO });
         let mut rollout = Rollout::new(assignment.batch_size, None);
         if let Some(target) = assignment.target.filter(|target| assignment.settled == Some(*target)) {
             self.observe_all(server, assignment, |uid, observed| {
-                at_once(observed, assignment, target).iter().for_each(|grant| rollout.release(uid, grant));
+                immediate_grant(observed, assignment, target)
+                    .iter()
+                    .for_each(|grant| rollout.release(uid, grant));
             });
         }
         let grants =
             || plan.grants(assignment.id).filter(|(_, to)| assignment.target.is_some_and(|id| to.is_for(id)));
         grants().for_each(|(uid, grant)| rollout.release(uid, grant));
-        // The gate saw the first of the agents that disconnected, and the operator has seen them all.
+        // The gate recorded only the first agent that disconnected, but the operator has seen them all.
         if assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::Disconnected) {
-            let gone = grants().filter(|(uid, _)| self.observe(server, assignment, *uid, false).is_none());
-            gone.for_each(|(uid, _)| rollout.record(uid, FaultKind::Disconnected));
+            let disconnected =
+                grants().filter(|(uid, _)| self.observe(server, assignment, *uid, false).is_none());
+            disconnected.for_each(|(uid, _)| rollout.record(uid, FaultKind::Disconnected));
         }
         for uid in rollout.watched() {
             if let Some(observed) = self.observe(server, assignment, uid, false)
                 && let Some(standing) = observed.standing()
             {
-                rollout.hear(uid, standing, observed.healthy);
+                rollout.update_status(uid, standing, observed.healthy);
             }
         }
-        rollout.forgive(now)
+        rollout.ignore_failures(now)
     }
 }
 
-/// What a rollout to all at once gave to an agent that was met on its way.
-pub(super) fn met(revision: RevisionId, was_healthy: bool) -> Grant {
+/// Returns the implicit grant for an agent first seen during an immediate rollout.
+pub(super) fn late_grant(revision: RevisionId, was_healthy: bool) -> Grant {
     Grant::new(revision, 1, was_healthy, clock::now())
 }
 
-/// What a rollout to all at once gave to an agent; `None` when it is not one of its agents.
-pub(super) fn at_once(observed: &Observed, assignment: &Assignment, target: RevisionId) -> Option<Grant> {
+/// Returns an agent's implicit grant in an immediate rollout, or `None` if the rollout does not include it.
+pub(super) fn immediate_grant(
+    observed: &Observed,
+    assignment: &Assignment,
+    target: RevisionId,
+) -> Option<Grant> {
     let tracked = observed.tracked.as_ref()?;
     let (placed, was_healthy) = (tracked.desired, tracked.was_healthy);
-    let is_its = placed.assignment() == Some(assignment.id) && placed.revision() == Some(target);
-    let takes = tracked.is_capable();
+    let is_targeted = placed.assignment() == Some(assignment.id) && placed.revision() == Some(target);
+    let is_capable = tracked.is_capable();
     let at = assignment.updated_at;
-    (is_its && takes).then_some(Grant::new(target, 1, was_healthy, at))
+    (is_targeted && is_capable).then_some(Grant::new(target, 1, was_healthy, at))
 }
 
 pub(super) fn live(server: &Server<Endpoint>) -> Vec<Arc<LiveAgent>> {

@@ -1,6 +1,6 @@
-//! The leader's copy of the agents on other servers, for the assignments that are in progress. Before each turn of the
-//! rollout task it asks every server, which first applies the current plan and then answers with what changed. So no
-//! stage is picked from sessions that have not seen the one before.
+//! The leader's copy of the agents on other servers, for assignments in progress. Before each iteration, the rollout
+//! task polls every server, which first applies the current plan and then replies with its changes. So no stage is
+//! picked from sessions that have not seen the previous one.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -11,30 +11,30 @@ use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use serde::{Deserialize, Serialize};
 use server_base::cluster::Member;
-use server_base::events::{EventId, Next};
+use server_base::events::{EventId, HubEvent};
 use server_base::{clock, lock};
 
 use super::observed::Observed;
-use super::{AllNews, Configs, FailureGroup, News, Plan};
+use super::{AgentUpdate, AgentUpdates, Configs, FailureGroup, Plan};
 use crate::opamp::Endpoint;
 use crate::peers::{TIMEOUT, Uid, route};
 
-/// How many groups of failures a server reports.
+/// Maximum number of failure groups that a server reports.
 const FAILURE_GROUPS: usize = 10;
 
 type Agents = HashMap<(AssignmentId, InstanceUid), Observed>;
 
-/// An agent of an assignment said goodbye at this time.
+/// An assignment's agent that disconnected gracefully, and when.
 pub(super) type Departure = (AssignmentId, Uid, UnixMillis);
 
-/// A server's answer to the leader, which sends the sequence number of the last answer that it got.
+/// A server's reply to the leader. The request carries the sequence number of the last reply that the leader received.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SyncReply {
     sequence: u64,
-    /// Whether `changed` is everything, because the leader missed an answer.
+    /// Whether `changed` is a full snapshot, because the leader missed a reply.
     is_full: bool,
     changed: Vec<(AssignmentId, Uid, Option<Observed>)>,
-    news: Vec<(Uid, Slot, News)>,
+    news: Vec<(Uid, Slot, AgentUpdate)>,
     #[serde(default)]
     departures: Vec<Departure>,
     /// The agents that consoles should fetch again; `None` for all.
@@ -42,7 +42,7 @@ pub(crate) struct SyncReply {
     failures: Vec<(String, u64, Uid)>,
 }
 
-/// The leader's side, by epoch.
+/// Leader state: the mirrored servers, by epoch.
 #[derive(Debug, Default)]
 pub(super) struct Mirror(RwLock<HashMap<u64, Remote>>);
 
@@ -54,11 +54,11 @@ struct Remote {
     is_unreachable: bool,
 }
 
-/// A follower's side.
+/// Follower state: changes waiting to be sent to the leader.
 #[derive(Debug, Default)]
 pub(super) struct Relay {
-    pub(super) news: Mutex<AllNews>,
-    /// Until the rollout task collects them, on the leader too.
+    pub(super) updates: Mutex<AgentUpdates>,
+    /// Buffered until the rollout task collects them. Also used on the leader.
     pub(super) departures: Mutex<Vec<Departure>>,
     sent: Mutex<Sent>,
 }
@@ -71,14 +71,14 @@ struct Sent {
     events: Option<(tokio::sync::watch::Receiver<u64>, EventId)>,
 }
 
-/// What a round of calls found.
+/// Result of one sync round.
 #[derive(Debug, Default)]
 pub(super) struct Synced {
     /// Whether every server answered.
     pub(super) is_complete: bool,
     /// Whether a server has left or joined. Agents are then moving between servers.
     pub(super) members_changed: bool,
-    pub(super) news: Vec<(InstanceUid, Slot, News)>,
+    pub(super) updates: Vec<(InstanceUid, Slot, AgentUpdate)>,
     pub(super) departures: Vec<Departure>,
 }
 
@@ -98,34 +98,40 @@ impl Mirror {
     pub(super) fn for_each(&self, id: AssignmentId, mut visit: impl FnMut(InstanceUid, &Observed)) {
         let servers = self.read();
         let all = servers.values().flat_map(|remote| &remote.agents);
-        all.filter(|((of, _), _)| *of == id).for_each(|((_, uid), observed)| visit(*uid, observed));
+        all.filter(|((assignment_id, _), _)| *assignment_id == id)
+            .for_each(|((_, uid), observed)| visit(*uid, observed));
     }
 }
 
 impl Relay {
     pub(super) fn clear(&self) {
-        *lock(&self.news) = AllNews::new();
+        *lock(&self.updates) = AgentUpdates::new();
         *lock(&self.sent) = Sent::default();
     }
 }
 
 impl Remote {
-    fn apply(&mut self, reply: SyncReply, plan: &Plan, news: &mut Vec<(InstanceUid, Slot, News)>) {
-        (self.sequence, self.is_unreachable) = (reply.sequence, false);
+    fn apply(&mut self, reply: SyncReply, plan: &Plan, updates: &mut Vec<(InstanceUid, Slot, AgentUpdate)>) {
+        self.sequence = reply.sequence;
+        self.is_unreachable = false;
         let group =
             |(reason, agents, example): (_, _, Uid)| FailureGroup { reason, agents, example: example.0 };
         self.failures = reply.failures.into_iter().map(group).collect();
-        news.extend(reply.news.into_iter().map(|(uid, slot, one)| (uid.0, slot, one)));
+        updates.extend(reply.news.into_iter().map(|(uid, slot, one)| (uid.0, slot, one)));
         if reply.is_full {
             self.agents.clear();
         }
         for (id, Uid(uid), observed) in reply.changed {
-            // The missed answer may have had news.
+            // The missed reply may have carried updates.
             if reply.is_full
                 && let Some((assignment, observed)) = plan.assignment(id).zip(observed.as_ref())
                 && let Some(tracked) = &observed.tracked
             {
-                news.push((uid, assignment.slot, News::of(tracked, observed.healthy, false).with_fault()));
+                updates.push((
+                    uid,
+                    assignment.slot,
+                    AgentUpdate::of(tracked, observed.healthy, false).with_fault(),
+                ));
             }
             match observed {
                 Some(observed) => self.agents.insert((id, uid), observed),
@@ -148,19 +154,19 @@ impl Configs {
     pub(super) async fn sync(&self) -> Synced {
         let (peers, plan) = (self.peers.cluster.peers(), self.plan());
         let is_published = peers.is_empty() || self.peers.flush().await.is_ok();
-        let ask = |peer: &Member| {
+        let call_peer = |peer: &Member| {
             let (peer, sequence) =
                 (peer.clone(), self.mirror.read().get(&peer.epoch).map_or(0, |one| one.sequence));
             async move { self.peers.cluster.call::<SyncReply>(&peer, route::SYNC, &sequence, TIMEOUT).await }
         };
-        let replies = futures_util::future::join_all(peers.iter().map(ask)).await;
+        let replies = futures_util::future::join_all(peers.iter().map(call_peer)).await;
         let mut servers = self.mirror.0.write().unwrap_or_else(PoisonError::into_inner);
         let known = servers.len();
         servers.retain(|epoch, _| peers.iter().any(|peer| peer.epoch == *epoch));
         let mut synced = Synced {
             is_complete: is_published,
             members_changed: servers.len() < known.max(peers.len()),
-            news: Vec::new(),
+            updates: Vec::new(),
             departures: std::mem::take(&mut *lock(&self.relay.departures)),
         };
         for (peer, reply) in peers.iter().zip(replies) {
@@ -172,7 +178,7 @@ impl Configs {
                         None => self.hub.all_changed(),
                     }
                     synced.departures.append(&mut reply.departures);
-                    remote.apply(reply, &plan, &mut synced.news);
+                    remote.apply(reply, &plan, &mut synced.updates);
                 }
                 Err(error) => {
                     synced.is_complete = false;
@@ -185,14 +191,14 @@ impl Configs {
         synced
     }
 
-    /// Answers the leader. It walks all agents while an assignment is in progress.
+    /// Builds the reply to the leader. Scans all agents while an assignment is in progress.
     pub(crate) fn report(&self, server: &Server<Endpoint>, after: u64) -> SyncReply {
         let (plan, mut sent) = (self.plan(), lock(&self.relay.sent));
         let is_full = after == 0 || after != sent.sequence;
         sent.sequence += 1;
-        // News first: the observations must not be older.
-        let news = std::mem::take(&mut *lock(&self.relay.news));
-        let news = news.into_iter().map(|((uid, slot), one)| (Uid(uid), slot, one)).collect();
+        // Take the updates first, so that the observations are not older than they are.
+        let updates = std::mem::take(&mut *lock(&self.relay.updates));
+        let updates = updates.into_iter().map(|((uid, slot), one)| (Uid(uid), slot, one)).collect();
         let mut before = std::mem::take(&mut sent.agents);
         let mut changed = Vec::new();
         for assignment in plan.assignments().iter().filter(|one| is_in_progress(one)) {
@@ -218,30 +224,32 @@ impl Configs {
         let failures = groups.map(|group| (group.reason, group.agents, Uid(group.example))).collect();
         let touched = self.touched(&mut sent).filter(|_| !is_full);
         let departures = std::mem::take(&mut *lock(&self.relay.departures));
-        SyncReply { sequence: sent.sequence, is_full, changed, news, departures, touched, failures }
+        SyncReply { sequence: sent.sequence, is_full, changed, news: updates, departures, touched, failures }
     }
 
     fn touched(&self, sent: &mut Sent) -> Option<Vec<Uid>> {
-        let (_, position) = sent.events.get_or_insert_with(|| self.hub.listen());
+        let (_, position) = sent.events.get_or_insert_with(|| self.hub.subscribe());
         let mut touched = Some(Vec::new());
         while let Some(next) = self.hub.next(*position) {
-            let (Next::Agents(id, _) | Next::Assignments(id, _) | Next::Named(id, ..) | Next::Reset(id)) =
-                &next;
+            let (HubEvent::Agents(id, _)
+            | HubEvent::Assignments(id, _)
+            | HubEvent::Named(id, ..)
+            | HubEvent::Reset(id)) = &next;
             *position = *id;
             match (&next, &mut touched) {
-                (Next::Agents(_, uids), Some(all)) => all.extend(uids.iter().copied().map(Uid)),
-                (Next::Reset(_), _) => touched = None,
+                (HubEvent::Agents(_, uids), Some(all)) => all.extend(uids.iter().copied().map(Uid)),
+                (HubEvent::Reset(_), _) => touched = None,
                 _ => {}
             }
         }
         touched
     }
 
-    /// Keeps news for the leader while a rollout is running.
-    pub(super) fn relay(&self, key: (InstanceUid, Slot), news: &News) {
+    /// Buffers an update for the leader while a rollout is running.
+    pub(super) fn relay(&self, key: (InstanceUid, Slot), updates: &AgentUpdate) {
         let is_rolling = |one: &Assignment| one.state == AssignmentState::Rolling && one.slot == key.1;
         if !self.leading.load(Ordering::Acquire) && self.plan().assignments().iter().any(is_rolling) {
-            super::merge(&mut lock(&self.relay.news), key, news.clone());
+            super::merge(&mut lock(&self.relay.updates), key, updates.clone());
         }
     }
 

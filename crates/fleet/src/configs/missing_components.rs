@@ -1,4 +1,4 @@
-//! The part of a preview that names agents whose build lacks a component.
+//! Previews which agents lack a component that a revision requires.
 
 use agent_config::components::Required;
 use agent_config::{ConfigFile, ConfigFiles};

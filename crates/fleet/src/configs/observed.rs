@@ -1,8 +1,8 @@
-//! What a rollout sees of a connected agent: read from its session on this server, or from the mirror of another's.
+//! A rollout's view of a connected agent, read from its local session or from the mirror of another server.
 
 use std::time::Duration;
 
-use model::assignment::Standing;
+use model::assignment::ApplyStatus;
 use model::assignment::delivery::Sample;
 use model::assignment::rollout::Incarnation;
 use model::{Assignment, Slot, UnixMillis};
@@ -25,10 +25,10 @@ pub(super) struct Observed {
     /// The usual time between its polls.
     pub(super) gap: Option<Duration>,
     started: u64,
-    /// Of two sessions of one agent, the later one counts.
+    /// Start of the session. If an agent has two sessions, the later one wins.
     pub(super) since: UnixMillis,
     session: u64,
-    /// Whether its own metrics are collected. `None` if that was not asked, or it has not described itself yet.
+    /// Whether its own metrics are collected. `None` if not requested, or if it has not described itself yet.
     pub(super) collects: Option<bool>,
     pub(super) samples: Vec<Sample>,
     /// Its latest sample; set only in a mirror.
@@ -36,7 +36,7 @@ pub(super) struct Observed {
 }
 
 impl Observed {
-    pub(super) fn standing(&self) -> Option<Standing> {
+    pub(super) fn standing(&self) -> Option<ApplyStatus> {
         self.tracked.as_ref()?.standing
     }
 
@@ -47,10 +47,10 @@ impl Observed {
 }
 
 impl Configs {
-    /// An agent on this server, without its samples. `measured`: whether a telemetry gate looks at it.
+    /// Observes a local agent, without its samples. `measured` is whether a telemetry gate checks it.
     pub(super) fn observe_local(&self, agent: &LiveAgent, slot: Slot, measured: bool) -> Observed {
         let data = agent.data();
-        let gap = data.rhythm().gap.usual();
+        let gap = data.cadence().gap.estimate();
         // Until a reconnected agent has described itself, it has no assignments.
         let measured = measured && agent.read(|session| session.part(Part::Description).is_some());
         Observed {
@@ -92,7 +92,8 @@ impl Configs {
         local.into_iter().chain(self.mirror.get(assignment.id, uid)).max_by_key(|one| one.since)
     }
 
-    /// Visits this server's agents, and the assignment's agents on the others. An agent that has just moved may come twice.
+    /// Visits all local agents, and the assignment's agents on other servers. An agent that has just moved may be
+    /// visited twice.
     pub(super) fn observe_all(
         &self,
         server: &Server<Endpoint>,

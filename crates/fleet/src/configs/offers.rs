@@ -1,5 +1,5 @@
-//! Packages and connection settings for one live agent: which assignment wins each slot, what the session offers, and
-//! how far the agent is. `decide` does the same for the configuration, and the rollout task sees both as [`Tracked`].
+//! Package and connection settings offers for one live agent: the winning assignment of each slot, the session's offers
+//! and the agent's progress. `decide` does the same for the configuration, and the rollout task sees both as `Tracked`.
 
 mod connection;
 mod packages;
@@ -8,18 +8,18 @@ mod shared;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::assignment::{Desired, Given, Standing};
-use model::{AssignmentId, ConfigState, Place, RevisionId, Slot};
+use model::assignment::{ApplyStatus, Desired, SlotContent};
+use model::{AssignmentId, ConfigPlacement, ConfigState, RevisionId, Slot};
 use opamp_proto::Part;
 use opamp_proto::server::{ConnectionOffer, PackagesOffer};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_server::StatusReport;
 
-use super::placed::Placed;
-use super::{Configs, News, Plan};
+use super::placed::ConfigTracker;
+use super::{AgentUpdate, Configs, Plan};
 use crate::opamp::{LiveAgent, OfferedCredential};
 
-/// Kept with an agent that has such an assignment or a credential, or that reported a status for either.
+/// Offer state of an agent that has such an assignment or a credential, or that reported a status for either.
 #[derive(Debug, Default)]
 pub(crate) struct Offers {
     slots: Vec<Assigned>,
@@ -42,16 +42,20 @@ struct Assigned {
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub(super) struct Tracked {
     pub(super) desired: Desired,
-    pub(super) place: Place,
+    pub(super) place: ConfigPlacement,
     /// `None` while nothing is released to it.
-    pub(super) standing: Option<Standing>,
+    pub(super) standing: Option<ApplyStatus>,
     /// Whether it was healthy when `desired` last changed.
     pub(super) was_healthy: bool,
 }
 
 impl Tracked {
-    pub(super) const UNMANAGED: Self =
-        Self { desired: Desired::Unmanaged, place: Place::UNMANAGED, standing: None, was_healthy: true };
+    pub(super) const UNMANAGED: Self = Self {
+        desired: Desired::Unmanaged,
+        place: ConfigPlacement::UNMANAGED,
+        standing: None,
+        was_healthy: true,
+    };
 
     /// Whether the agent can take what the assignment rolls out.
     pub(super) fn is_capable(&self) -> bool {
@@ -62,23 +66,27 @@ impl Tracked {
         let (state, standing, reason) = match outcome {
             _ if self.desired == Desired::Unmanaged => (ConfigState::Unmanaged, None, String::new()),
             // Nothing can be expected of such an agent, so no rollout waits for it.
-            Outcome::Incapable(why) => (ConfigState::NotConfigurable, Some(Standing::Applied), why),
+            Outcome::Incapable(reason) => (ConfigState::NotConfigurable, Some(ApplyStatus::Applied), reason),
             Outcome::Unreleased => (ConfigState::Unmanaged, None, "not released to this agent".into()),
             Outcome::Unreported => {
-                (ConfigState::Offered, Some(Standing::Applied), "the agent reports no status".into())
+                (ConfigState::Offered, Some(ApplyStatus::Applied), "the agent reports no status".into())
             }
-            Outcome::Offered => (ConfigState::Offered, Some(Standing::Waiting), String::new()),
-            Outcome::Applying(progress) => (ConfigState::Applying, Some(Standing::Applying), progress),
-            Outcome::Applied => (ConfigState::InSync, Some(Standing::Applied), String::new()),
-            Outcome::Failed(error) => (ConfigState::Failed, Some(Standing::Failed), error),
+            Outcome::Offered => (ConfigState::Offered, Some(ApplyStatus::Waiting), String::new()),
+            Outcome::Applying(progress) => (ConfigState::Applying, Some(ApplyStatus::Applying), progress),
+            Outcome::Applied => (ConfigState::InSync, Some(ApplyStatus::Applied), String::new()),
+            Outcome::Failed(error) => (ConfigState::Failed, Some(ApplyStatus::Failed), error),
         };
         self.standing = standing;
-        self.place =
-            Place { state, assignment: self.desired.assignment(), revision: self.desired.revision(), reason };
+        self.place = ConfigPlacement {
+            state,
+            assignment: self.desired.assignment(),
+            revision: self.desired.revision(),
+            reason,
+        };
     }
 }
 
-/// What became of the revision that an agent should have.
+/// The agent's progress with its desired revision.
 #[derive(Debug, Clone, Default, PartialEq)]
 enum Outcome {
     Incapable(String),
@@ -92,7 +100,7 @@ enum Outcome {
     Failed(String),
 }
 
-/// What the offers to all agents have in common.
+/// State shared by the offers to all agents.
 #[derive(Debug, Default)]
 pub(super) struct Common {
     /// Whether the server's public address uses TLS.
@@ -111,9 +119,9 @@ impl Common {
 impl Offers {
     /// Finds the winning assignment of each slot. Returns the slots whose stored state may be stale.
     fn rematch(&mut self, agent: &LiveAgent, plan: &Plan) -> Vec<Slot> {
-        let placed = agent.data().placed();
+        let placed = agent.data().config_tracker();
         let attributes =
-            agent.read(|session| placed.as_deref().unwrap_or(&Placed::new()).attributes(session));
+            agent.read(|session| placed.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session));
         drop(placed);
         self.packages.set_platform(&attributes);
         let (mut before, mut lost) = (std::mem::take(&mut self.slots), Vec::new());
@@ -136,8 +144,8 @@ impl Offers {
 }
 
 impl Configs {
-    /// Takes the statuses from a report and brings the agent's offers up to date. `rematch`: selectors may match
-    /// differently now. The plan is read under the agent's lock, so an older plan never overwrites a newer one.
+    /// Applies a report's statuses and updates the agent's offers. Set `rematch` if selectors may match differently.
+    /// The plan is read under the agent's lock, so an older plan never overwrites a newer one.
     pub(super) fn update_offers(&self, agent: &LiveAgent, report: Option<&StatusReport<'_>>, rematch: bool) {
         let changed = |part| report.filter(|report| report.changed().contains(part))?.raw(part);
         let (settings, packages) = (changed(Part::ConnectionSettingsStatus), changed(Part::PackageStatuses));
@@ -171,7 +179,9 @@ impl Configs {
             let capabilities = agent.read(|session| session.capabilities());
             let goal = plan.assignment(*winner).and_then(model::Assignment::goal);
             tracked.record(match *slot {
-                slot if !slot.accepted_by(capabilities) => Outcome::Incapable(slot.refusal().into()),
+                slot if !slot.accepted_by(capabilities) => {
+                    Outcome::Incapable(slot.unsupported_message().into())
+                }
                 Slot::Package(_) => offers.packages.outcome(&plan, tracked.desired, goal, capabilities),
                 slot => offers.settings.outcome(&plan, slot, (tracked.desired, goal), capabilities),
             });
@@ -184,8 +194,11 @@ impl Configs {
     }
 
     fn notify(&self, agent: &LiveAgent, slot: Slot, tracked: &Tracked, moved: bool) {
-        let progressed = moved && tracked.standing == Some(Standing::Applying);
-        self.note((agent.instance_uid(), slot), News::of(tracked, agent.data().health(), progressed));
+        let progressed = moved && tracked.standing == Some(ApplyStatus::Applying);
+        self.record_update(
+            (agent.instance_uid(), slot),
+            AgentUpdate::of(tracked, agent.data().health(), progressed),
+        );
     }
 
     /// The heartbeat interval that the agent was assigned and has applied.
@@ -203,7 +216,7 @@ impl Configs {
             let offers = agent.data().offers();
             return offers.as_ref()?.slots.iter().find(|one| one.slot == slot).map(|one| one.tracked.clone());
         }
-        let guard = agent.data().placed();
+        let guard = agent.data().config_tracker();
         let placed = guard.as_ref()?;
         if slot.is_layer() {
             let plan = self.plan();
@@ -219,7 +232,7 @@ impl Configs {
     }
 }
 
-/// If the agent failed to install this version for this assignment, forgets the failure and sends the offer again.
+/// If the agent failed to install this version for this assignment, clears the failure and resends the offer.
 pub(super) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, revision: RevisionId) -> bool {
     let mut guard = agent.data().offers();
     let offers = guard.as_mut().filter(|offers| offers.slots.iter().any(|one| one.winner == id));
@@ -231,6 +244,10 @@ pub(super) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, re
 }
 
 /// The version of an assignment's package that the agent has installed.
-pub(super) fn installed_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId) -> Given {
-    agent.data().offers().as_ref().map_or(Given::Unknown, |offers| offers.packages.has(plan, id))
+pub(super) fn installed_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId) -> SlotContent {
+    agent
+        .data()
+        .offers()
+        .as_ref()
+        .map_or(SlotContent::Unknown, |offers| offers.packages.installed_version(plan, id))
 }

@@ -1,6 +1,6 @@
-//! The server as the destination of the agents' own metrics: OTLP/HTTP on the OpAMP port. Each agent is offered its own
-//! credential, which works while it is connected and assigned such a profile, and only for its own counts.
-//! Our supervisor needs no profile: it relays the same exports as custom messages.
+//! Receives agents' own metrics over OTLP/HTTP on the OpAMP port. Each agent is offered its own credential, which is
+//! valid only for its own metrics and only while it is connected and assigned such a profile. Muster's supervisor needs
+//! no profile: it relays the same exports as custom messages.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,11 +20,11 @@ use crate::telemetry::otlp::Report;
 
 /// Below the OpAMP path, so that a proxy that forwards one forwards both.
 const PATH: &str = "/metrics";
-/// The largest export, uncompressed.
+/// Maximum uncompressed export size.
 const MAX_EXPORT: usize = 1 << 20;
-/// How many exports may be on their way to other servers.
+/// Maximum number of exports in flight to other servers.
 pub(super) const MAX_FORWARDED: usize = 256;
-/// The shortest time between two exports of an agent.
+/// Minimum interval between an agent's exports.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Serves the endpoint on the server's listeners.
@@ -57,12 +57,12 @@ pub(super) fn destination(
 }
 
 impl Configs {
-    /// Whether an agent's metrics reach this server, in either way.
+    /// Whether an agent's metrics reach this server, directly or relayed.
     pub(super) fn collects_metrics_of(&self, agent: &LiveAgent) -> bool {
         agent.data().relays_metrics.load(Ordering::Relaxed) || self.offers_endpoint_to(agent)
     }
 
-    /// Takes an export that an agent's supervisor relays, unless the agent also sends it directly.
+    /// Records an export relayed by an agent's supervisor, unless the agent also sends it directly.
     pub(crate) fn relayed_metrics(&self, agent: &LiveAgent, export: &[u8]) {
         if agent.data().is_approved() && export.len() <= MAX_EXPORT && !self.offers_endpoint_to(agent) {
             let _ = record(self, agent.instance_uid(), export);
@@ -138,7 +138,7 @@ fn forward(server: Server<Endpoint>, uid: InstanceUid, body: &[u8]) -> Result<()
     Ok(())
 }
 
-/// Takes an export, in base64, that another server has authenticated.
+/// Records a base64-encoded export that another server has authenticated.
 pub(crate) fn forwarded(server: &Server<Endpoint>, Uid(uid): Uid, body: String) {
     let configs = &server.handler().configs;
     if server.agents().get(uid).is_some_and(|agent| configs.offers_endpoint_to(&agent)) {

@@ -1,14 +1,16 @@
-//! What is kept with a live agent beyond its session: what it is to run and how far it is. Only agents that are to
-//! run something, or whose description is too long for the session, have it.
+//! Per-agent state beyond the session: the desired configuration and the agent's progress with it. Allocated only for
+//! agents that have a desired configuration, or whose description is too large for the session to keep.
 
 use std::sync::Arc;
 
 use agent_config::redact::{abbreviate, redact_message};
 use agent_config::secret::Scrubber;
-use model::assignment::standing::{config_state, standing};
-use model::assignment::{Desired, Given, Held, Standing};
-use model::name::is_unseen;
-use model::{AssignmentId, AssignmentState, Attributes, ConfigState, Place, RemoteConfigStatus, Slot};
+use model::assignment::standing::{apply_status, config_state};
+use model::assignment::{ApplyStatus, Desired, ReportedStatus, SlotContent};
+use model::name::is_invisible;
+use model::{
+    AssignmentId, AssignmentState, Attributes, ConfigPlacement, ConfigState, RemoteConfigStatus, Slot,
+};
 use opamp_proto::Part;
 use opamp_proto::server::{ConfigOffer, OfferState, ServerSession};
 use opamp_proto::wire::{AgentDescription, Message as _, RemoteConfigStatus as WireStatus};
@@ -19,23 +21,22 @@ use super::offers::Tracked;
 use super::plan::Plan;
 use super::stack::{Outcome, Stack, Subject};
 
-/// The longest reason that is kept, in bytes.
+/// Maximum length of a stored reason, in bytes.
 const MAX_REASON: usize = 512;
 
-/// Kept with a live agent.
+/// Tracks a live agent's desired configuration and its status.
 #[derive(Debug)]
-pub(crate) struct Placed {
-    /// The assignment that decides, unless it is pinned.
+pub(crate) struct ConfigTracker {
+    /// The winning assignment, unless the agent is pinned.
     pub(super) winner: Option<AssignmentId>,
-    /// What it is to run.
     pub(super) desired: Desired,
     /// Its layers and variables, if it has any.
     pub(super) stack: Option<Box<Stack>>,
-    /// Whether its stack makes another offer than the rollout task has heard of.
+    /// Whether its stack produces an offer that the rollout task has not been notified of.
     pub(super) is_restacked: bool,
-    /// The offer for that, before the guard has seen it.
+    /// The offer for `desired`, before the guard's check.
     pub(super) offer: Option<Arc<ConfigOffer>>,
-    /// Why the guard holds it back.
+    /// Why the guard withholds the offer.
     pub(super) withheld: Option<Box<Withheld>>,
     /// Whether it was offered anything in this session.
     pub(super) was_offered: bool,
@@ -45,22 +46,21 @@ pub(crate) struct Placed {
     pub(super) pods: Option<Box<Pods>>,
     /// Whether its supervisor reports that it runs nothing.
     pub(super) is_idle: bool,
-    /// How far it is.
-    pub(super) place: Place,
-    /// Whether it was found to run something else than it says.
+    pub(super) place: ConfigPlacement,
+    /// Whether its effective configuration differs from the one that it reports as applied.
     pub(super) drifted: bool,
-    /// Whether it reported an effective configuration that was not compared yet.
-    pub(super) reports_anew: bool,
-    /// The fingerprint of what it held before it was told, and was compared for that.
-    pub(super) held_before: Option<u64>,
-    /// Whether it is to run something else by its own words, and said other ones too often lately.
+    /// Whether it reported an effective configuration that has not been checked for drift.
+    pub(super) needs_drift_check: bool,
+    /// Fingerprint of an offer that it had applied before the offer was sent, once a drift check was queued for it.
+    pub(super) preapplied: Option<u64>,
+    /// Whether a change caused by its own attributes is delayed because they changed too often.
     pub(super) is_damped: bool,
-    /// What it says of the configuration that it received last, and which one that is. Kept together: the session may
-    /// know of a newer word already, and a new hash with an old status would be a fault that nobody has.
+    /// The last reported remote configuration status, with its hash and error. Stored together because the session may
+    /// already have a newer report, and a new hash with an old status would look like a failure.
     status: RemoteConfigStatus,
     hash: Option<Box<[u8]>>,
     error: String,
-    /// Its failure with what it is to run, if it has since reported another configuration.
+    /// Its rejection of the desired configuration, if it has since reported another one.
     pub(super) rolled_back: Option<Box<Rejection>>,
     /// Whether it was healthy when `desired` last changed.
     pub(super) was_healthy: bool,
@@ -68,8 +68,7 @@ pub(crate) struct Placed {
     attributes: Option<Box<Attributes>>,
 }
 
-impl Placed {
-    /// Nothing is known.
+impl ConfigTracker {
     pub(super) const fn new() -> Self {
         Self {
             winner: None,
@@ -82,10 +81,10 @@ impl Placed {
             bridge: None,
             pods: None,
             is_idle: false,
-            place: Place::UNMANAGED,
+            place: ConfigPlacement::UNMANAGED,
             drifted: false,
-            reports_anew: false,
-            held_before: None,
+            needs_drift_check: false,
+            preapplied: None,
             is_damped: false,
             status: RemoteConfigStatus::Unset,
             hash: None,
@@ -96,12 +95,11 @@ impl Placed {
         }
     }
 
-    /// How far it is.
-    pub(crate) const fn place(&self) -> &Place {
+    pub(crate) const fn place(&self) -> &ConfigPlacement {
         &self.place
     }
 
-    /// Whether it is worth keeping.
+    /// Whether any state needs to be retained.
     pub(super) fn is_needed(&self) -> bool {
         self.attributes.is_some()
             || self.winner.is_some()
@@ -110,18 +108,18 @@ impl Placed {
             || self.is_damped
     }
 
-    /// The decision that stands for its whole offer.
+    /// Returns the decision that represents its whole offer.
     pub(super) fn lead(&self) -> Desired {
         self.stack.as_ref().map_or(self.desired, |stack| stack.lead())
     }
 
-    /// A number for the revisions that it is offered; `None` if it is offered none.
+    /// Returns a fingerprint of the offered revisions, or `None` if none are offered.
     pub(super) fn fingerprint(&self) -> Option<u64> {
         self.lead().revision()?;
         self.offer.as_ref()?.hash().last_chunk().copied().map(u64::from_be_bytes)
     }
 
-    /// The stack that it has with this base.
+    /// Builds the agent's stack on the given base.
     pub(super) fn stack_for(
         &self,
         plan: &Plan,
@@ -129,12 +127,12 @@ impl Placed {
         desired: Desired,
     ) -> Option<Box<Stack>> {
         let held = self.hash.as_deref().unwrap_or_default();
-        Stack::new(plan, Subject { uid, attributes, held }, desired).map(Box::new)
+        Stack::new(plan, Subject { uid, attributes, applied_hash: held }, desired).map(Box::new)
     }
 
-    /// Notes a description as it came; `kept`: the session has it whole.
-    pub(super) fn describe(&mut self, description: &[u8], kept: bool) {
-        self.attributes = (!kept).then(|| Box::new(attributes(description)));
+    /// Records a reported description. `in_session` is whether the session stores it in full.
+    pub(super) fn set_description(&mut self, description: &[u8], in_session: bool) {
+        self.attributes = (!in_session).then(|| Box::new(attributes(description)));
     }
 
     /// The attributes, from here or from the session.
@@ -143,21 +141,21 @@ impl Placed {
             Some(attributes) => (**attributes).clone(),
             None => session
                 .part(Part::Description)
-                .and_then(|kept| kept.whole())
+                .and_then(|part| part.whole())
                 .map(attributes)
                 .unwrap_or_default(),
         }
     }
 
-    /// Notes a status as it came.
-    pub(super) fn say(&mut self, status: &[u8], scrubber: &Scrubber) {
+    /// Records a reported remote configuration status.
+    pub(super) fn set_status(&mut self, status: &[u8], scrubber: &Scrubber) {
         let WireStatus { last_remote_config_hash, status, error_message } =
             WireStatus::decode(status).unwrap_or_default();
         if self.hash.as_deref() != Some(&last_remote_config_hash[..]) {
             self.hash = Some(last_remote_config_hash[..].into());
         }
         self.status = RemoteConfigStatus::from_wire(status);
-        self.error = fit_for_people(&scrubber.text(&error_message));
+        self.error = sanitize_text(&scrubber.text(&error_message));
     }
 
     /// The rejection to remember after its latest status, given the one remembered so far and the hash on offer.
@@ -183,10 +181,10 @@ impl Placed {
         }
     }
 
-    /// Notes what the session knows of the status, when nothing was kept before.
-    pub(super) fn recall(&mut self, session: &ServerSession, scrubber: &Scrubber) {
-        match session.part(Part::RemoteConfigStatus).map(|kept| kept.whole()) {
-            Some(Some(status)) => self.say(status, scrubber),
+    /// Initialises the status of a new tracker from the session.
+    pub(super) fn load_status(&mut self, session: &ServerSession, scrubber: &Scrubber) {
+        match session.part(Part::RemoteConfigStatus).map(|part| part.whole()) {
+            Some(Some(status)) => self.set_status(status, scrubber),
             Some(None) => {
                 self.hash = session.config_hash().map(Into::into);
                 self.status = match session.config_failed() {
@@ -198,13 +196,13 @@ impl Placed {
         }
     }
 
-    /// How far it is with its base.
-    pub(super) fn standing(&self, session: &ServerSession) -> Option<Standing> {
+    /// Returns its progress with its base.
+    pub(super) fn standing(&self, session: &ServerSession) -> Option<ApplyStatus> {
         let whole = self.offer_standing(session);
         self.stack.as_ref().map_or(whole, |stack| Stack::standing(stack.base(), whole))
     }
 
-    /// How far it is with each of its layers, or with the one in a slot.
+    /// Returns its progress with each layer, or only with the layer in the given slot.
     pub(super) fn layers(&self, plan: &Plan, session: &ServerSession, only: Option<Slot>) -> Vec<Tracked> {
         let Some(stack) = &self.stack else { return Vec::new() };
         let (state, whole) = (self.offer_state(plan, session), self.offer_standing(session));
@@ -212,12 +210,12 @@ impl Placed {
         layers.map(|part| Stack::tracked(part, &state, whole)).collect()
     }
 
-    fn offer_standing(&self, session: &ServerSession) -> Option<Standing> {
+    fn offer_standing(&self, session: &ServerSession) -> Option<ApplyStatus> {
         self.offer.as_ref().map(|offer| match self.withheld.as_deref() {
             // No answer can come, so no rollout waits for one.
-            Some(Withheld::Unsuitable(_) | Withheld::Unneeded) => Standing::Applied,
-            _ => match standing(offer.hash(), &self.held(session)) {
-                Standing::Applied if self.unready_pods().is_some() => Standing::Applying,
+            Some(Withheld::Unsuitable(_) | Withheld::Unneeded) => ApplyStatus::Applied,
+            _ => match apply_status(offer.hash(), &self.held(session)) {
+                ApplyStatus::Applied if self.unready_pods().is_some() => ApplyStatus::Applying,
                 standing => standing,
             },
         })
@@ -227,39 +225,45 @@ impl Placed {
         self.pods.as_ref()?.waiting().filter(|_| self.lead().revision().is_some())
     }
 
-    fn held(&self, session: &ServerSession) -> Held<'_> {
+    fn held(&self, session: &ServerSession) -> ReportedStatus<'_> {
         let (hash, status) = match &self.rolled_back {
             Some(rejection) => (Some(&rejection.hash[..]), RemoteConfigStatus::Failed),
             None => (self.hash.as_deref(), self.status),
         };
-        Held {
+        ReportedStatus {
             capabilities: session.capabilities(),
             hash,
             status,
-            given_up: matches!(session.offered(), Some((_, OfferState::GivenUp))),
+            retries_exhausted: matches!(session.offered(), Some((_, OfferState::GivenUp))),
             drifted: self.drifted || self.is_idle,
         }
     }
 
-    /// What is decided, in the words of lists.
-    pub(super) fn judge(&mut self, plan: &Plan, session: &ServerSession) -> Place {
+    /// Computes the placement shown in agent lists.
+    pub(super) fn compute_place(&mut self, plan: &Plan, session: &ServerSession) -> ConfigPlacement {
         if self.stack.is_some() {
             let is_applied =
-                self.withheld.is_none() && self.offer_standing(session) == Some(Standing::Applied);
+                self.withheld.is_none() && self.offer_standing(session) == Some(ApplyStatus::Applied);
             self.stack.iter_mut().for_each(|stack| stack.observe(plan, session.uid(), is_applied));
         }
         let (mut state, mut reason) = self.offer_state(plan, session);
         if let Some(stack) = &self.stack {
-            if let Some(why) =
+            if let Some(cause) =
                 stack.base().refusal.as_deref().filter(|_| state != ConfigState::NotConfigurable)
             {
-                (state, reason) = (ConfigState::NotConfigurable, why.to_owned());
-            } else if let Some(names) = (state == ConfigState::Failed).then(|| stack.culprits(plan)).flatten()
+                (state, reason) = (ConfigState::NotConfigurable, cause.to_owned());
+            } else if let Some(names) =
+                (state == ConfigState::Failed).then(|| stack.blamed_layers(plan)).flatten()
             {
                 reason = format!("layer {names}: {reason}");
             }
         }
-        Place { state, assignment: self.desired.assignment(), revision: self.desired.revision(), reason }
+        ConfigPlacement {
+            state,
+            assignment: self.desired.assignment(),
+            revision: self.desired.revision(),
+            reason,
+        }
     }
 
     /// The state of its whole offer, and the reason.
@@ -267,20 +271,20 @@ impl Placed {
         let (hash, held) = (self.offer.as_ref().map(|offer| &offer.hash()[..]), self.held(session));
         let state = match self.stack.as_ref().map(|stack| &stack.outcome) {
             Some(_) if !Slot::Config.accepted_by(held.capabilities) => ConfigState::NotConfigurable,
-            Some(Outcome::Withheld(why)) => return (ConfigState::NotConfigurable, why.clone()),
+            Some(Outcome::Withheld(cause)) => return (ConfigState::NotConfigurable, cause.clone()),
             _ => config_state(self.lead(), hash, &held),
         };
         match (state, self.withheld.as_deref()) {
             (ConfigState::NotConfigurable, _) => (state, self.reason(plan, state, session)),
-            // Layers that are not released yet do not share the fate of a base that is refused.
+            // A refused base does not affect the state of layers that are not released yet.
             (_, Some(Withheld::Unsuitable(_))) if self.is_refused_base() => {
                 (ConfigState::Unmanaged, String::new())
             }
-            (_, Some(Withheld::Unsuitable(why))) => (ConfigState::NotConfigurable, why.clone()),
+            (_, Some(Withheld::Unsuitable(cause))) => (ConfigState::NotConfigurable, cause.clone()),
             (_, Some(Withheld::Unneeded)) => {
                 (ConfigState::Unmanaged, "it runs nothing from this assignment".to_owned())
             }
-            (ConfigState::Offered, Some(Withheld::Pending(why))) => (state, why.clone()),
+            (ConfigState::Offered, Some(Withheld::Pending(cause))) => (state, cause.clone()),
             _ => (state, self.reason(plan, state, session)),
         }
     }
@@ -292,9 +296,9 @@ impl Placed {
     }
 
     fn reason(&self, plan: &Plan, state: ConfigState, session: &ServerSession) -> String {
-        let given_up = self.held(session).given_up;
+        let given_up = self.held(session).retries_exhausted;
         let is_stuck =
-            |id| plan.grant(id, session.uid()).is_some_and(|grant| grant.given() == Given::Unknown);
+            |id| plan.grant(id, session.uid()).is_some_and(|grant| grant.content() == SlotContent::Unknown);
         let is_emptied = self.bridge.is_none() && self.offer.as_ref() == Some(&plan.empty);
         let state_of = |id| plan.assignment(id).map(|one| one.state);
         let is_aborted = |id| state_of(id) == Some(AssignmentState::Aborted);
@@ -338,14 +342,13 @@ impl Placed {
     }
 }
 
-/// An agent's text as it may stand in a log, a list and the audit trail: on one line, without characters that nobody
-/// sees, secrets masked.
-pub(super) fn fit_for_people(text: &str) -> String {
+/// Sanitises agent-supplied text for logs, lists and the audit log: one line, no invisible characters, secrets masked.
+pub(super) fn sanitize_text(text: &str) -> String {
     let masked = abbreviate(&redact_message(text), MAX_REASON);
-    masked.chars().map(|c| if c.is_control() || is_unseen(c) { ' ' } else { c }).collect()
+    masked.chars().map(|c| if c.is_control() || is_invisible(c) { ' ' } else { c }).collect()
 }
 
-/// What cannot be decoded has no attributes: the session checks descriptions before it passes them on.
+/// Returns no attributes if decoding fails. The session validates descriptions before passing them on.
 fn attributes(description: &[u8]) -> Attributes {
     AgentDescription::decode(description).map(Attributes::from).unwrap_or_default()
 }
@@ -364,13 +367,13 @@ mod tests {
         WireStatus { last_remote_config_hash, status: status.into(), ..WireStatus::default() }
     }
 
-    /// The session hears an agent before anybody is told: whoever looks in between must not take the failure of the last
-    /// configuration for one of the next.
+    /// The session processes a report before the handler runs. A reader in between must not attribute the previous
+    /// configuration's failure to the next one.
     #[test]
     fn a_status_is_never_read_with_the_hash_of_another() {
         let uid = InstanceUid::try_from_slice(&[7; 16]).unwrap();
-        let (mut placed, mut session) = (Placed::new(), ServerSession::new(uid, Transport::WebSocket));
-        placed.say(&status(b"old", RemoteConfigStatuses::Failed).encode_to_vec(), &Scrubber::new([]));
+        let (mut placed, mut session) = (ConfigTracker::new(), ServerSession::new(uid, Transport::WebSocket));
+        placed.set_status(&status(b"old", RemoteConfigStatuses::Failed).encode_to_vec(), &Scrubber::new([]));
         let report = AgentToServer {
             instance_uid: uid.to_bytes(),
             remote_config_status: Some(status(b"new", RemoteConfigStatuses::Applied)),
@@ -380,7 +383,7 @@ mod tests {
         assert_eq!(session.config_hash(), Some(&b"new"[..]));
         let held = placed.held(&session);
         assert_eq!((held.hash, held.status), (Some(&b"old"[..]), RemoteConfigStatus::Failed));
-        placed.say(&status(b"new", RemoteConfigStatuses::Applied).encode_to_vec(), &Scrubber::new([]));
+        placed.set_status(&status(b"new", RemoteConfigStatuses::Applied).encode_to_vec(), &Scrubber::new([]));
         let held = placed.held(&session);
         assert_eq!((held.hash, held.status), (Some(&b"new"[..]), RemoteConfigStatus::Applied));
     }

@@ -1,6 +1,5 @@
-//! What operators want, as one value in memory: assignments in the order in which they are asked, what rollouts
-//! granted, overrides, labels, and the revisions that any of them name, ready to be offered. An agent's report never
-//! waits for the database.
+//! Operator intent as one in-memory value: assignments in evaluation order, rollout grants, overrides, labels, and
+//! every revision that they reference, ready to be offered. Handling an agent's report never waits for the database.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -26,15 +25,15 @@ use super::profile::Profile;
 use super::secrets::Secrets;
 use crate::opamp::OfferedCredential;
 
-/// A revision that somebody is to run.
+/// A revision in use, loaded and ready to be offered.
 #[derive(Debug)]
-pub(crate) struct Known {
+pub(crate) struct LoadedRevision {
     /// The name of its configuration.
     pub(crate) config: String,
-    /// Its number within that.
+    /// The revision number within its configuration.
     pub(crate) number: u32,
     payload: Payload,
-    /// Its files, to be compared with what agents run.
+    /// Its files, for drift detection.
     pub(crate) files: Option<ConfigFiles>,
     /// What kind of files they are.
     pub(super) contents: Option<Contents>,
@@ -42,7 +41,7 @@ pub(crate) struct Known {
     pub(super) needs_rendering: bool,
 }
 
-/// What agents get of a revision.
+/// The part of a revision that is delivered to agents.
 #[derive(Debug)]
 enum Payload {
     Config(Arc<ConfigOffer>),
@@ -53,7 +52,7 @@ enum Payload {
     Package(String),
 }
 
-impl Known {
+impl LoadedRevision {
     /// The offer, if this is a configuration without variables.
     pub(crate) const fn offer(&self) -> Option<&Arc<ConfigOffer>> {
         if let Payload::Config(offer) = &self.payload { Some(offer) } else { None }
@@ -72,18 +71,18 @@ impl Known {
 
 type Grants = HashMap<InstanceUid, Grant>;
 
-/// What operators want. Cheap to copy: the large parts are shared.
+/// The desired state of the fleet. Cheap to clone, since the large parts are shared.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     assignments: Arc<[Assignment]>,
-    /// Where each assignment stands among them.
-    places: Arc<HashMap<AssignmentId, usize>>,
+    /// Index of each assignment in `assignments`.
+    indexes: Arc<HashMap<AssignmentId, usize>>,
     /// Assignments whose first rollout was rolled back. They come last, so the others get their agents back.
     pub(super) withdrawn: Vec<AssignmentId>,
     grants: HashMap<AssignmentId, Arc<Grants>>,
     overrides: Arc<HashMap<InstanceUid, Override>>,
     labels: Arc<HashMap<InstanceUid, Arc<Labels>>>,
-    revisions: HashMap<RevisionId, Arc<Known>>,
+    revisions: HashMap<RevisionId, Arc<LoadedRevision>>,
     pub(super) baselines: Arc<Baselines>,
     pub(super) empty: Arc<ConfigOffer>,
     /// The offer that lets a supervised Collector run its local files alone.
@@ -101,11 +100,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Reads it all.
+    /// Loads the plan from the store.
     pub(crate) async fn load(store: &Store, sealer: Sealer) -> Result<Self, StoreError> {
         let mut plan = Self {
             assignments: Arc::new([]),
-            places: Arc::default(),
+            indexes: Arc::default(),
             withdrawn: Vec::new(),
             grants: HashMap::new(),
             overrides: Arc::default(),
@@ -134,7 +133,7 @@ impl Plan {
         let labels = store.labels_all().await?.into_iter();
         plan.labels = Arc::new(labels.map(|(uid, labels)| (uid, Arc::new(labels))).collect());
         plan.set_assignments(store.assignments().await?);
-        plan.learn(store).await?;
+        plan.load_revisions(store).await?;
         plan.reload(store).await?;
         Ok(plan)
     }
@@ -161,24 +160,24 @@ impl Plan {
         let slots: HashSet<_> = assignments.iter().map(|one| one.slot).collect();
         self.has_layers = slots.iter().any(|slot| slot.is_layer());
         self.offer_slots = slots.into_iter().filter(|slot| !slot.is_config()).collect();
-        self.places = Arc::new(assignments.iter().enumerate().map(|(place, one)| (one.id, place)).collect());
+        self.indexes = Arc::new(assignments.iter().enumerate().map(|(index, one)| (one.id, index)).collect());
         self.assignments = assignments.into();
     }
 
-    /// A copy whose offers are filled with other secrets.
+    /// Returns a copy whose offers use the given secrets.
     pub(super) async fn with_secrets(&self, secrets: Secrets, store: &Store) -> Result<Self, StoreError> {
         let (secrets, compositions) = (Arc::new(secrets), Arc::default());
         let mut next = Self { secrets, compositions, revisions: HashMap::new(), ..self.clone() };
-        next.learn(store).await?;
+        next.load_revisions(store).await?;
         Ok(next)
     }
 
     /// The revisions that are ready to be offered.
-    pub(super) fn revisions(&self) -> impl Iterator<Item = &Arc<Known>> {
+    pub(super) fn revisions(&self) -> impl Iterator<Item = &Arc<LoadedRevision>> {
         self.revisions.values()
     }
 
-    /// The revisions that assignments, grants and overrides name.
+    /// Returns the revisions referenced by assignments, grants and overrides.
     pub(crate) fn revisions_in_use(&self) -> HashSet<RevisionId> {
         let of_assignments = self.assignments.iter().flat_map(|one| [one.settled, one.target]).flatten();
         let of_grants = self.grants.values().flat_map(|grants| grants.values());
@@ -188,19 +187,19 @@ impl Plan {
         of_assignments.chain(of_grants).chain(of_overrides).collect()
     }
 
-    /// Reads the revisions that are named and not known, and lets go of the others.
-    pub(crate) async fn learn(&mut self, store: &Store) -> Result<(), StoreError> {
-        let named = self.revisions_in_use();
-        self.revisions.retain(|id, _| named.contains(id));
-        self.compositions = Arc::new(self.compositions.retained(|id| named.contains(id)));
-        for id in named {
+    /// Loads newly referenced revisions and drops unreferenced ones. Also reloads baselines and recomputes `withdrawn`.
+    pub(crate) async fn load_revisions(&mut self, store: &Store) -> Result<(), StoreError> {
+        let referenced = self.revisions_in_use();
+        self.revisions.retain(|id, _| referenced.contains(id));
+        self.compositions = Arc::new(self.compositions.retained(|id| referenced.contains(id)));
+        for id in referenced {
             if self.revisions.contains_key(&id) {
                 continue;
             }
-            // What is named in the database is there: it could not have been removed.
+            // A revision that the database references cannot have been deleted.
             let (config, row, files) =
                 store.revision_by_id(id).await?.ok_or(StoreError::Missing("a revision"))?;
-            let readable = checked(&files).ok();
+            let readable = to_config_files(&files).ok();
             let payload = if config.starts_with(PACKAGE_PREFIX) {
                 Payload::Package(row.message)
             } else if config.starts_with(CONNECTION_PREFIX) {
@@ -215,10 +214,11 @@ impl Plan {
             };
             let (number, needs_rendering) = (row.number, matches!(payload, Payload::Template));
             let contents = readable.as_ref().map(contents);
-            let known = Known { config, number, payload, files: readable, contents, needs_rendering };
-            self.revisions.insert(id, Arc::new(known));
+            let loaded =
+                LoadedRevision { config, number, payload, files: readable, contents, needs_rendering };
+            self.revisions.insert(id, Arc::new(loaded));
         }
-        self.has_variables = self.revisions.values().any(|known| known.needs_rendering);
+        self.has_variables = self.revisions.values().any(|loaded| loaded.needs_rendering);
         self.baselines = Arc::new(Baselines::load(store, &self.secrets.sealer).await?);
         let withdrawn: Vec<_> =
             self.assignments.iter().filter(|one| self.is_withdrawn(one)).map(|one| one.id).collect();
@@ -239,12 +239,12 @@ impl Plan {
                 .all(|(_, grant)| grant.reverted && name(grant.previous.revision()) != name(one.target))
     }
 
-    /// Whether nobody wants anything.
+    /// Whether there are no assignments or overrides.
     pub(crate) fn is_empty(&self) -> bool {
         self.assignments.is_empty() && self.overrides.is_empty()
     }
 
-    /// The assignment that decides about an agent with these attributes, unless it is pinned.
+    /// Returns the highest-priority assignment that matches an agent. A pin takes precedence over it.
     pub(crate) fn winner(
         &self,
         slot: Slot,
@@ -277,7 +277,6 @@ impl Plan {
         layers.filter(|(_, desired)| *desired != Desired::Unmanaged).collect()
     }
 
-    /// An agent's labels.
     pub(super) fn labels(&self, uid: InstanceUid) -> Option<&Labels> {
         self.labels.get(&uid).map(|labels| &**labels)
     }
@@ -294,7 +293,9 @@ impl Plan {
             .iter_mut()
             .filter(|one| matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused))
         {
-            (one.settled, one.target, one.state) = (one.goal(), None, AssignmentState::Done);
+            one.settled = one.goal();
+            one.target = None;
+            one.state = AssignmentState::Done;
             next.grants.remove(&one.id);
         }
         next.set_assignments(all);
@@ -309,7 +310,7 @@ impl Plan {
         }
     }
 
-    /// The revision that an agent would have, and could take, from the other assignments if this one did not exist.
+    /// Returns the revision that an agent would get, and could accept, if this assignment did not exist.
     pub(super) fn shadowed(
         &self,
         by: &Assignment,
@@ -319,7 +320,7 @@ impl Plan {
         let others = self.assignments.iter().filter(|one| one.slot == by.slot && one.id != by.id);
         let mut matching = others.filter(|one| self.matches(&one.selector, uid, attributes));
         let is_refused = |id: &RevisionId| {
-            let contents = self.revision(*id).and_then(|known| known.contents.as_ref());
+            let contents = self.revision(*id).and_then(|loaded| loaded.contents.as_ref());
             by.slot == Slot::Config
                 && contents.is_some_and(|it| it.refusal(bridge::is_bridge(attributes)).is_some())
         };
@@ -333,14 +334,14 @@ impl Plan {
         self.empty.hash() == hash
     }
 
-    /// What an agent is to run about which this assignment decides.
+    /// Returns an agent's desired state in a slot, given the winning assignment.
     pub(crate) fn desired(&self, slot: Slot, uid: InstanceUid, winner: Option<AssignmentId>) -> Desired {
         let pinned = self.overrides.get(&uid).filter(|_| slot == Slot::Config).map(|one| one.revision);
         let winner = winner.and_then(|id| self.assignment(id));
-        desired(pinned, winner.into_iter(), |id| self.grant(id, uid).map(Grant::given))
+        desired(pinned, winner.into_iter(), |id| self.grant(id, uid).map(Grant::content))
     }
 
-    /// What an agent is offered when it is to run this.
+    /// Returns the offer for a desired state.
     pub(super) fn offer(&self, uid: InstanceUid, desired: Desired) -> Option<&Arc<ConfigOffer>> {
         match desired {
             Desired::Unmanaged | Desired::Waiting(_) => None,
@@ -354,7 +355,7 @@ impl Plan {
 
     /// Whether a revision is offered with this hash.
     pub(super) fn has_hash(&self, id: RevisionId, hash: &[u8]) -> bool {
-        self.revision(id).and_then(|known| known.offer()).is_some_and(|offer| offer.hash() == hash)
+        self.revision(id).and_then(|loaded| loaded.offer()).is_some_and(|offer| offer.hash() == hash)
     }
 
     /// The baseline of an agent that still holds a rolled-back revision, for when nothing else is offered to it.
@@ -370,7 +371,7 @@ impl Plan {
         granted.into_iter().chain(self.assignment(id).and_then(|one| one.settled))
     }
 
-    /// The connection settings for an agent that is to have this.
+    /// Returns the connection settings for a desired state.
     pub(super) fn profile(&self, desired: Desired) -> Option<&Profile> {
         match desired {
             Desired::Clear(_) => Some(&self.telemetry_off),
@@ -383,32 +384,31 @@ impl Plan {
         &self.offer_slots
     }
 
-    /// Whether any agent may be due packages or connection settings.
+    /// Whether any agent may need a package or connection settings offer.
     pub(super) fn has_offers(&self) -> bool {
         !self.offer_slots.is_empty() || !self.rotations.is_empty()
     }
 
-    /// The assignments, the strongest first.
+    /// Returns the assignments in order of precedence.
     pub(crate) fn assignments(&self) -> &[Assignment] {
         &self.assignments
     }
 
-    /// An assignment.
     pub(crate) fn assignment(&self, id: AssignmentId) -> Option<&Assignment> {
-        self.assignments.get(*self.places.get(&id)?)
+        self.assignments.get(*self.indexes.get(&id)?)
     }
 
-    /// A revision that somebody is to run.
-    pub(crate) fn revision(&self, id: RevisionId) -> Option<&Arc<Known>> {
+    /// Returns a revision that is in use.
+    pub(crate) fn revision(&self, id: RevisionId) -> Option<&Arc<LoadedRevision>> {
         self.revisions.get(&id)
     }
 
-    /// What a rollout granted to an agent.
+    /// Returns an agent's grant.
     pub(crate) fn grant(&self, id: AssignmentId, uid: InstanceUid) -> Option<&Grant> {
         self.grants.get(&id)?.get(&uid)
     }
 
-    /// All that the rollouts of an assignment granted.
+    /// Returns all grants of an assignment.
     pub(crate) fn grants(&self, id: AssignmentId) -> impl Iterator<Item = (InstanceUid, &Grant)> {
         self.grants.get(&id).into_iter().flat_map(|grants| grants.iter().map(|(uid, grant)| (*uid, grant)))
     }
@@ -424,20 +424,20 @@ impl Plan {
         self.overrides.get(&uid)
     }
 
-    /// Puts in an assignment, new or as it is now.
+    /// Inserts or replaces an assignment.
     pub(crate) fn put(&mut self, assignment: Assignment) {
         let others = self.assignments.iter().filter(|one| one.id != assignment.id).cloned();
         self.set_assignments(others.chain([assignment.clone()]).collect());
     }
 
-    /// Puts in a change that was written.
-    pub(crate) fn apply(&mut self, change: &AssignmentChange, now: Assignment) {
-        let id = now.id;
-        self.put(now);
+    /// Applies a committed change.
+    pub(crate) fn apply(&mut self, change: &AssignmentChange, updated: Assignment) {
+        let id = updated.id;
+        self.put(updated);
         if change.settle {
             self.grants.remove(&id);
         }
-        let AssignmentChange { grant, forgive, revoke, failed, revert, .. } = change;
+        let AssignmentChange { grant, ignore_failures: forgive, revoke, failed, revert, .. } = change;
         if grant.is_empty() && forgive.is_empty() && revoke.is_empty() && failed.is_empty() && !revert {
             return;
         }
@@ -455,13 +455,13 @@ impl Plan {
         }
     }
 
-    /// Takes out an assignment with its grants.
+    /// Removes an assignment and its grants.
     pub(crate) fn remove(&mut self, id: AssignmentId) {
         self.set_assignments(self.assignments.iter().filter(|one| one.id != id).cloned().collect());
         self.grants.remove(&id);
     }
 
-    /// Pins an agent, or lets it go.
+    /// Pins or unpins an agent.
     pub(crate) fn pin(&mut self, uid: InstanceUid, to: Option<Override>) {
         let overrides = Arc::make_mut(&mut self.overrides);
         match to {
@@ -475,7 +475,7 @@ impl Plan {
         uids.iter().any(|uid| self.labels.contains_key(uid))
     }
 
-    /// Labels agents. No labels at all: takes them away.
+    /// Sets agents' labels. An empty set removes the entry.
     pub(crate) fn label(&mut self, labelled: impl IntoIterator<Item = (InstanceUid, Labels)>) {
         let all = Arc::make_mut(&mut self.labels);
         for (uid, labels) in labelled {
@@ -487,20 +487,20 @@ impl Plan {
     }
 }
 
-/// What kind of files agents get of a revision.
+/// Classifies the files that a revision delivers to agents.
 fn contents(files: &ConfigFiles) -> Contents {
     layers::delivered(files).map(|files| Contents::of(&files)).unwrap_or_default()
 }
 
-/// The files as they were checked when they were stored.
-pub(crate) fn checked(files: &[StoredFile]) -> Result<ConfigFiles, InvalidFiles> {
+/// Converts stored files, which were validated on write, to `ConfigFiles`.
+pub(crate) fn to_config_files(files: &[StoredFile]) -> Result<ConfigFiles, InvalidFiles> {
     ConfigFiles::try_new(files.iter().map(|file| {
         let body = String::from_utf8_lossy(&file.body).into_owned();
         ConfigFile::new(file.name.as_str(), Some(file.content_type.clone()), body)
     }))
 }
 
-/// The files as the wire has them.
+/// Converts stored files to an OpAMP config map.
 pub(crate) fn config_map(files: Vec<StoredFile>) -> AgentConfigMap {
     let files = files.into_iter().map(|StoredFile { name, content_type, body }| {
         (name, AgentConfigFile { body: body.into(), content_type, ..AgentConfigFile::default() })

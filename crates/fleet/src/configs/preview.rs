@@ -1,4 +1,4 @@
-//! Who an assignment would reach: asked before it is made, and counted when a rollout begins.
+//! Computes which agents an assignment would reach, for previews and for sizing a new rollout.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use store::{MatchCounts, Preview, PreviewQuery, StoreError};
 
 use super::{Configs, Plan};
 
-/// An assignment as it is or would be.
+/// An existing or proposed assignment.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Proposal<'a> {
     /// `None` for a new one.
@@ -43,7 +43,7 @@ impl Proposal<'_> {
             strategy: Strategy::default(),
             rollout_strategy: Strategy::default(),
             rollout_started: UnixMillis(0),
-            approval: ApprovalState::NotAsked,
+            approval: ApprovalState::NotRequested,
             pause: None,
             created_by: String::new(),
             created_at: UnixMillis(0),
@@ -54,7 +54,7 @@ impl Proposal<'_> {
 }
 
 impl Configs {
-    /// Who would get a revision.
+    /// Returns the agents that would get a revision.
     pub(crate) async fn preview(
         &self,
         proposal: Proposal<'_>,
@@ -71,7 +71,7 @@ impl Configs {
         proposal: Proposal<'_>,
         revision: RevisionId,
     ) -> Result<u64, StoreError> {
-        Ok(self.preview(proposal, revision, 1).await?.gets)
+        Ok(self.preview(proposal, revision, 1).await?.would_apply)
     }
 
     /// How many agents each assignment matches.
@@ -98,7 +98,7 @@ pub(super) fn preview_query(
     limit: u32,
 ) -> PreviewQuery {
     let Proposal { id, slot, selector, priority } = proposal;
-    // A new assignment is younger than all others.
+    // A new assignment is newer than all others.
     let age = id.unwrap_or(AssignmentId(i64::MAX));
     let is_stronger = |one: &&Assignment| {
         one.slot == slot

@@ -54,8 +54,8 @@ impl Rejections {
         matching.map(|(uid, _)| *uid).collect()
     }
 
-    /// Writes what changed, and tells the other servers, to which the agent may move. After an error it is written by
-    /// the next call.
+    /// Persists changes and notifies the other servers, since agents may move there. After an error, the next call
+    /// retries.
     pub(super) async fn flush(&self, store: &Store, peers: &Peers) -> Result<(), StoreError> {
         let dirty = std::mem::take(&mut self.lock().dirty);
         if dirty.is_empty() {
@@ -72,7 +72,7 @@ impl Rejections {
 }
 
 impl super::Configs {
-    /// Takes over what another server has stored, unless this one knows something newer.
+    /// Applies rejections stored by another server, unless this server has a newer, unflushed value.
     pub(crate) fn adopt_rejections(&self, changes: Vec<(Uid, Option<Rejected>)>) {
         let mut cache = self.rejections.lock();
         for (Uid(uid), rejected) in changes {

@@ -1,5 +1,5 @@
-//! What agents get, worked out from their stored reports by the rules that live agents follow. Previews and the API use
-//! it, so it also covers agents that are offline or on another server.
+//! Computes agents' configurations from their stored reports, using the same rules as for live agents. Used by previews
+//! and the API, so it also covers agents that are offline or on another server.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -22,7 +22,7 @@ use super::{Configs, Plan};
 pub(crate) struct StoredAgent {
     uid: InstanceUid,
     attributes: Attributes,
-    held: Bytes,
+    applied_hash: Bytes,
 }
 
 impl Configs {
@@ -39,13 +39,13 @@ impl Configs {
         let agent = |(uid, [description, status]): (_, [Bytes; 2])| {
             let attributes = AgentDescription::decode(description).map(Attributes::from).unwrap_or_default();
             let held = RemoteConfigStatus::decode(status).unwrap_or_default().last_remote_config_hash;
-            (uid, StoredAgent { uid, attributes, held })
+            (uid, StoredAgent { uid, attributes, applied_hash: held })
         };
         Ok(self.store.descriptions(uids).await?.into_iter().map(agent).collect())
     }
 }
 
-/// The conflicts between an agent's parts, in words; with `slot`, only those that it is involved in.
+/// Describes the conflicts between an agent's parts. With `slot`, only those that involve that slot.
 pub(super) fn conflicts(plan: &Plan, stack: &Stack, slot: Option<Slot>) -> Vec<String> {
     let parts: Vec<_> =
         stack.parts.iter().filter_map(|part| Some((part.slot, plan.revision(part.revision?)?))).collect();
@@ -58,11 +58,11 @@ pub(super) fn conflicts(plan: &Plan, stack: &Stack, slot: Option<Slot>) -> Vec<S
 }
 
 impl StoredAgent {
-    /// Its parts under a plan, also if it has only a plain base.
+    /// Returns its stack under a plan, even if it has only a plain base.
     pub(super) fn stack(&self, plan: &Plan) -> Stack {
         let desired =
             plan.desired(Slot::Config, self.uid, plan.winner(Slot::Config, self.uid, &self.attributes));
-        let agent = Subject { uid: self.uid, attributes: &self.attributes, held: &self.held };
+        let agent = Subject { uid: self.uid, attributes: &self.attributes, applied_hash: &self.applied_hash };
         Stack::new(plan, agent, desired).unwrap_or_else(|| Stack::plain(desired))
     }
 
@@ -80,14 +80,15 @@ impl StoredAgent {
         Some((offered, files))
     }
 
-    /// What it gets and from where, secrets masked.
+    /// Describes its configuration and the source of each part, with secrets masked.
     pub(super) fn describe(&self, plan: &Plan) -> RenderedConfig {
         let (stack, mut json) = (self.stack(plan), RenderedConfig::default());
         if let Some((offered, files)) = self.offered_by(plan, &stack) {
-            (json.hash, json.files) = (Some(offered.hash), masked(&files));
+            json.hash = Some(offered.hash);
+            json.files = masked(&files);
         }
-        if let Outcome::Withheld(why) = &stack.outcome {
-            json.withheld = Some(why.clone());
+        if let Outcome::Withheld(reason) = &stack.outcome {
+            json.withheld = Some(reason.clone());
         }
         json.parts = stack.parts.iter().filter_map(|part| describe_part(plan, part)).collect();
         json.conflicts = conflicts(plan, &stack, None);
@@ -97,10 +98,11 @@ impl StoredAgent {
             let found = rendering.composition.lookup(variable, plan.labels(self.uid), &self.attributes);
             let Some((value, source)) = found else { continue };
             let (mut one, prefix) = (RenderedVariable::default(), format!("{}=", variable.key));
-            // With its key, which may show that the value is a secret.
+            // Mask the value together with its key, which may identify it as a secret.
             let line = plan.secrets.mask(&format!("{prefix}{value}"));
             line.strip_prefix(&prefix).unwrap_or(agent_config::redact::MASK).clone_into(&mut one.value);
-            (one.key, one.source) = (variable.key.clone(), source.into());
+            one.key = variable.key.clone();
+            one.source = source.into();
             variables.insert((one.key.clone(), one.source.clone(), one.value.clone()), one);
         }
         json.variables = variables.into_values().collect();
@@ -108,7 +110,7 @@ impl StoredAgent {
     }
 }
 
-/// Files as any user may see them.
+/// Returns the files with secrets masked.
 pub(crate) fn masked(files: &ConfigFiles) -> Vec<api::agents::ConfigFile> {
     let one = |file: &agent_config::ConfigFile| {
         let masked = agent_config::redact::redact_file(&file.content_type, &file.body);

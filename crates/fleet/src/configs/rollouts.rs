@@ -1,6 +1,5 @@
-//! The task behind rollouts. It hears which agents have news, writes down what was decided about them, and lets the
-//! pure machine of each rollout say what comes next. A batch is durable before its offers leave: after a crash the
-//! same agents are offered the same revision, and nobody else.
+//! Drives rollouts: collects agent changes, persists placements and steps each rollout's state machine. A batch is
+//! durable before its offers are sent, so after a crash exactly the same agents are offered the same revision.
 
 mod candidates;
 mod compare;
@@ -23,81 +22,82 @@ use std::time::{Duration, Instant};
 
 use model::assignment::rollout::Coverage;
 use model::assignment::strategy::Record;
-use model::assignment::{ApprovalState, FaultKind, Rollout, Standing, Step};
-use model::{Assignment, AssignmentId, AssignmentState, ConfigState, Place, RevisionId, Slot, UnixMillis};
+use model::assignment::{ApplyStatus, ApprovalState, FaultKind, Rollout, Step};
+use model::{
+    Assignment, AssignmentId, AssignmentState, ConfigPlacement, ConfigState, RevisionId, Slot, UnixMillis,
+};
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
 use server_base::clock;
 use server_base::events::Hub;
-use steps::{entry, finish, in_words};
+use steps::{audit_entry, describe, finish};
 use store::assignments::RolloutSample;
 use store::{AssignmentChange, Store, StoreError};
 
-use super::live::met;
-use super::{AllNews, Configs, News, Plan};
+use super::live::late_grant;
+use super::{AgentUpdate, AgentUpdates, Configs, Plan};
 use crate::opamp::Endpoint;
 
 pub(crate) use release::{Prepare, Prepared};
 
-/// News are collected for so long.
-const COLLECT: Duration = Duration::from_millis(200);
-/// Rollouts are looked at at least so often: silence is no news.
-const LOOK: Duration = Duration::from_secs(2);
-/// The same while one is under way, and how often its agents are polled.
-const WATCH: Duration = Duration::from_secs(1);
-/// The same with other servers, whose news must be fetched.
-const SYNC: Duration = Duration::from_millis(300);
-/// How long a state that passes by itself may wait for what comes after it.
-const PASSING: Duration = Duration::from_secs(1);
-/// Agents written in one go.
+/// Debounce interval for agent changes.
+const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(200);
+/// Poll interval while idle. Polling is needed because a silent agent produces no update.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
+/// Poll interval while a rollout is active. Also how often its agents are checked.
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Poll interval in a cluster, where other servers' updates must be fetched.
+const SYNC_INTERVAL: Duration = Duration::from_millis(300);
+/// How long the write of a transient state is delayed, in case it is superseded.
+const TRANSIENT_WRITE_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of placements per write.
 const WRITE_CHUNK: usize = 4000;
 
-/// What is to be written about agents, and since when.
-type Places = HashMap<(InstanceUid, Slot), (Place, Instant)>;
+/// Placements waiting to be written, with the time they were queued.
+type PendingPlaces = HashMap<(InstanceUid, Slot), (ConfigPlacement, Instant)>;
 
 /// Whether an agent counts as having applied a revision only because it reports no status.
-fn is_assumed(standing: Standing, place: &Place) -> bool {
-    standing == Standing::Applied && place.state == ConfigState::Offered
+fn is_assumed(standing: ApplyStatus, place: &ConfigPlacement) -> bool {
+    standing == ApplyStatus::Applied && place.state == ConfigState::Offered
 }
 
-/// What an assignment's current rollout has stored about itself.
+/// Returns the stored record of an assignment's current rollout, creating it if needed.
 fn record(assignment: &mut Assignment) -> &mut Record {
     let new = Record { started: assignment.rollout_started, ..Record::default() };
     let record = Record::of(assignment).unwrap_or(new);
     assignment.rollout_strategy.record.insert(record)
 }
 
-/// The task.
 #[derive(Debug)]
 pub(crate) struct Rollouts {
     pub(crate) configs: Arc<Configs>,
     pub(crate) server: Server<Endpoint>,
     pub(crate) store: Store,
     pub(crate) hub: Arc<Hub>,
-    /// The machine of each rollout under way, with the target and start that it was made for.
+    /// The state machine of each active rollout, with the target and start time that it was created for.
     running: HashMap<AssignmentId, ((RevisionId, UnixMillis), Rollout)>,
     departures: HashMap<AssignmentId, departures::Departures>,
     validations: validation::Validations,
     /// The last sample of each rollout's chart.
     sampled: HashMap<AssignmentId, RolloutSample>,
-    /// What agents said when they could not apply something, until the next step was taken.
+    /// Errors reported by failing agents, kept until the next step.
     faults: HashMap<(InstanceUid, Slot), String>,
-    /// A table for news, empty.
-    heard: AllNews,
-    /// Agents whose effective configuration is to be compared with what they were given.
-    comparing: VecDeque<InstanceUid>,
-    /// Before this, agents may not have been able to answer: this server began to lead, or another one left or joined.
+    /// Empty buffer, reused for draining updates.
+    update_buffer: AgentUpdates,
+    /// Agents waiting for a drift check.
+    drift_queue: VecDeque<InstanceUid>,
+    /// When this server became leader or the membership last changed. Agents may have been unable to respond before
+    /// then.
     started: UnixMillis,
-    /// When it was looked last who is there.
-    looked: Instant,
-    /// How long agents that left are waited for.
+    /// Time of the last presence check.
+    last_presence_check: Instant,
+    /// How long to wait for disconnected agents.
     absence: Option<Duration>,
-    /// The plan that every server had applied when they last reported; `None` if one did not answer.
+    /// The plan that every server had applied at the last sync, or `None` if one did not respond.
     synced: Option<Arc<Plan>>,
 }
 
 impl Rollouts {
-    /// A task that has not begun.
     pub(crate) fn new(
         configs: Arc<Configs>,
         server: Server<Endpoint>,
@@ -115,33 +115,35 @@ impl Rollouts {
             validations: HashMap::new(),
             sampled: HashMap::new(),
             faults: HashMap::new(),
-            heard: AllNews::new(),
-            comparing: VecDeque::new(),
+            update_buffer: AgentUpdates::new(),
+            drift_queue: VecDeque::new(),
             started: clock::now(),
-            looked: Instant::now(),
+            last_presence_check: Instant::now(),
             absence,
             synced: None,
         }
     }
 
-    /// Runs for good.
+    /// Runs until the task is dropped.
     pub(crate) async fn run(mut self) {
-        let mut places = Places::new();
+        let mut places = PendingPlaces::new();
         loop {
-            let look = if self.running.is_empty() { LOOK } else { WATCH };
-            let look = if places.is_empty() { look } else { PASSING / 2 };
+            let interval = if self.running.is_empty() { IDLE_INTERVAL } else { ACTIVE_INTERVAL };
+            let interval = if places.is_empty() { interval } else { TRANSIENT_WRITE_DELAY / 2 };
             let has_peers = !self.configs.peers.cluster.peers().is_empty();
-            let wait =
-                tokio::time::timeout(if has_peers { SYNC } else { look }, self.configs.wake.notified());
+            let wait = tokio::time::timeout(
+                if has_peers { SYNC_INTERVAL } else { interval },
+                self.configs.wake.notified(),
+            );
             let _ = wait.await;
-            tokio::time::sleep(COLLECT).await;
+            tokio::time::sleep(DEBOUNCE_INTERVAL).await;
             if !self.configs.leading.load(Ordering::Acquire) {
                 self.started = clock::now();
                 self.record(&mut places).await;
                 continue;
             }
-            // First the machines, so that nothing is heard that nobody listens to.
-            if let Err(error) = self.meet_all().await {
+            // Create the state machines first, so that no update is lost.
+            if let Err(error) = self.sync_machines().await {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
                     "rollouts are waiting for the database"
@@ -149,9 +151,9 @@ impl Rollouts {
                 continue;
             }
             self.record(&mut places).await;
-            if let Err(error) = self.turn().await {
-                // The next turn tries again. A commit whose answer was lost shows up in the reloaded plan.
-                self.configs.peers.doubt.notify_one();
+            if let Err(error) = self.step_all().await {
+                // The next iteration retries. A commit whose response was lost shows up in the reloaded plan.
+                self.configs.peers.reload_requested.notify_one();
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
                     "rollouts are waiting for the database"
@@ -161,20 +163,20 @@ impl Rollouts {
         }
     }
 
-    /// The part of a turn that every server does for its own agents.
-    async fn record(&mut self, places: &mut Places) {
+    /// The part of an iteration that every server runs for its own agents.
+    async fn record(&mut self, places: &mut PendingPlaces) {
         if let Err(error) = self.configs.flush_baselines(&self.server).await {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 "offers to OpAMP Bridges are waiting for the database"
             );
         }
-        self.hear_all(places);
-        self.write_down(places).await;
+        self.drain_updates(places);
+        self.persist_places(places).await;
         self.configs.decide_damped(&self.server);
-        self.compare_some().await;
-        if self.looked.elapsed() >= WATCH {
-            self.look_around();
+        self.check_drift().await;
+        if self.last_presence_check.elapsed() >= ACTIVE_INTERVAL {
+            self.poll_agents();
         }
     }
 
@@ -184,69 +186,72 @@ impl Rollouts {
         synced.is_some_and(|synced| synced.version == assignment.version)
     }
 
-    /// Takes over what is new. The table is used again while there are news: to make one for a whole fleet in each turn
-    /// costs more than what is done with it.
-    fn hear_all(&mut self, places: &mut Places) {
-        let mut news = std::mem::take(&mut self.heard);
-        std::mem::swap(&mut news, &mut *self.configs.news());
-        if news.is_empty() {
+    /// Processes pending updates. The map is reused while updates keep arriving, because allocating one for the whole
+    /// fleet in each iteration costs more than processing it.
+    fn drain_updates(&mut self, places: &mut PendingPlaces) {
+        let mut updates = std::mem::take(&mut self.update_buffer);
+        std::mem::swap(&mut updates, &mut *self.configs.updates());
+        if updates.is_empty() {
             return;
         }
         let plan = self.configs.plan();
-        for (key, news) in news.drain() {
-            self.hear(&plan, key, &news);
+        for (key, update) in updates.drain() {
+            self.apply_update(&plan, key, &update);
             match places.entry(key) {
-                Entry::Occupied(mut known) => known.get_mut().0 = news.place,
-                Entry::Vacant(free) => drop(free.insert((news.place, Instant::now()))),
+                Entry::Occupied(mut known) => known.get_mut().0 = update.place,
+                Entry::Vacant(vacant) => drop(vacant.insert((update.place, Instant::now()))),
             }
-            if news.reports_anew {
-                self.comparing.push_back(key.0);
+            if update.reports_anew {
+                self.drift_queue.push_back(key.0);
             }
         }
-        self.heard = news;
+        self.update_buffer = updates;
     }
 
-    /// Tells the machines what is new about an agent, which may be gone by now.
-    fn hear(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), news: &News) {
+    /// Passes an agent's update to the state machines. The agent may have disconnected since.
+    fn apply_update(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), update: &AgentUpdate) {
         for (id, ((target, _), rollout)) in &mut self.running {
             let Some(assignment) = plan.assignment(*id).filter(|one| one.slot == slot) else { continue };
-            if news.progressed {
-                rollout.progressed(uid, clock::now());
+            if update.progressed {
+                rollout.record_progress(uid, clock::now());
             }
-            let is_its = |place: &Place| place.assignment == Some(*id) && place.revision == Some(*target);
-            let fault = news.fault.as_deref().filter(|place| is_its(place));
-            let is_at_once = assignment.settled == Some(*target);
-            if is_at_once && !rollout.has(uid) && (fault.is_some() || is_its(&news.place)) {
-                rollout.release(uid, &met(*target, news.was_healthy));
+            let is_target =
+                |place: &ConfigPlacement| place.assignment == Some(*id) && place.revision == Some(*target);
+            let fault = update.fault.as_deref().filter(|place| is_target(place));
+            let is_immediate = assignment.settled == Some(*target);
+            if is_immediate && !rollout.has(uid) && (fault.is_some() || is_target(&update.place)) {
+                rollout.release(uid, &late_grant(*target, update.was_healthy));
             }
             if let Some(fault) = fault {
-                rollout.hear(uid, Standing::Failed, news.healthy);
+                rollout.update_status(uid, ApplyStatus::Failed, update.healthy);
                 self.faults.insert((uid, slot), fault.reason.clone());
-            } else if news.place.assignment != Some(*id) {
+            } else if update.place.assignment != Some(*id) {
                 rollout.forget(uid);
-            } else if let Some(standing) = news.standing.filter(|_| is_its(&news.place)) {
-                // How it stood with another revision says nothing about this one.
-                rollout.hear(uid, standing, news.healthy);
-                rollout.assume(uid, is_assumed(standing, &news.place));
+            } else if let Some(standing) = update.standing.filter(|_| is_target(&update.place)) {
+                // Progress with another revision is irrelevant to this one.
+                rollout.update_status(uid, standing, update.healthy);
+                rollout.set_assumed(uid, is_assumed(standing, &update.place));
             }
         }
     }
 
-    /// Writes what was decided; what the store does not take waits. So does for a moment what will be something else in
-    /// the next: most agents answer an offer at once, and then only their answer is written.
-    async fn write_down(&self, places: &mut Places) {
+    /// Persists placements, keeping those that fail for a retry. Transient states are delayed briefly: most agents
+    /// respond to an offer immediately, so only the result is written.
+    async fn persist_places(&self, places: &mut PendingPlaces) {
         if let Err(error) = self.configs.rejections.flush(&self.store, &self.configs.peers).await {
             tracing::debug!(error = &error as &dyn std::error::Error, "cannot store rejected offers");
         }
-        let is_passing = |place: &Place| {
+        let is_transient = |place: &ConfigPlacement| {
             matches!(place.state, ConfigState::Offered | ConfigState::Applying) && place.reason.is_empty()
         };
-        let is_due = |(place, since): &(Place, Instant)| !is_passing(place) || since.elapsed() >= PASSING;
+        let is_due = |(place, since): &(ConfigPlacement, Instant)| {
+            !is_transient(place) || since.elapsed() >= TRANSIENT_WRITE_DELAY
+        };
         let due = places.iter().filter(|(_, waiting)| is_due(waiting));
         let due: Vec<_> = due.map(|((uid, slot), (place, _))| (*uid, *slot, place.clone())).collect();
         for chunk in due.chunks(WRITE_CHUNK) {
-            let written = match self.note_failures(chunk).await {
-                Ok(()) => self.store.place_slots(chunk.to_vec()).await,
+            let written = match self.record_failures(chunk).await {
+                Ok(()) => self.store.put_slot_placements(chunk.to_vec()).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = written {
@@ -261,24 +266,28 @@ impl Rollouts {
         }
     }
 
-    /// Remembers who fails since when. What failed before this start is looked up.
-    async fn note_failures(&self, chunk: &[(InstanceUid, Slot, Place)]) -> Result<(), StoreError> {
+    /// Records when agents began to fail. Failures from before startup are identified from the store.
+    async fn record_failures(
+        &self,
+        chunk: &[(InstanceUid, Slot, ConfigPlacement)],
+    ) -> Result<(), StoreError> {
         let failures = &self.configs.failures;
         let configs = || chunk.iter().filter(|(_, slot, _)| *slot == Slot::Config);
-        let is_new =
-            |(uid, _, place): &&(_, _, Place)| place.state == ConfigState::Failed && !failures.knows(*uid);
+        let is_new = |(uid, _, place): &&(_, _, ConfigPlacement)| {
+            place.state == ConfigState::Failed && !failures.contains(*uid)
+        };
         let new: Vec<_> = configs().filter(is_new).map(|(uid, ..)| *uid).collect();
-        let stood = match new.is_empty() {
+        let stored = match new.is_empty() {
             true => HashMap::new(),
-            false => self.store.agent_places(new).await?,
+            false => self.store.agent_placements(new).await?,
         };
         let now = clock::now();
-        configs().for_each(|(uid, _, place)| failures.note(*uid, place, stood.get(uid), now));
+        configs().for_each(|(uid, _, place)| failures.record(*uid, place, stored.get(uid), now));
         Ok(())
     }
 
-    /// Lets every rollout take its next step.
-    async fn turn(&mut self) -> Result<(), StoreError> {
+    /// Advances every rollout by one step.
+    async fn step_all(&mut self) -> Result<(), StoreError> {
         let plan = self.configs.plan();
         for assignment in plan.assignments() {
             match assignment.state {
@@ -292,7 +301,7 @@ impl Rollouts {
         Ok(())
     }
 
-    /// One step of one rollout. The change is made from what the plan says now, under the lock of all changes.
+    /// Advances one rollout by one step, from the current plan and under the change lock.
     async fn step(&mut self, id: AssignmentId) -> Result<(), StoreError> {
         let configs = self.configs.clone();
         let _changing = configs.changing.lock().await;
@@ -300,7 +309,7 @@ impl Rollouts {
         let Some(assignment) = plan.assignment(id).filter(|one| one.state == AssignmentState::Rolling) else {
             return Ok(());
         };
-        // An operator may have started another rollout since the machine was made.
+        // An operator may have started another rollout since the state machine was created.
         let is_current =
             |(target, started)| assignment.target == Some(target) && assignment.rollout_started == started;
         let Some(((target, _), rollout)) = self.running.get_mut(&id).filter(|(key, _)| is_current(*key))
@@ -312,8 +321,8 @@ impl Rollouts {
         if rollout.evaluate(now).is_empty() && matches!(rollout.step(now, 1), Step::Wait(_)) {
             return Ok(());
         }
-        // Nothing is decided on old observations: an agent may have left a moment ago.
-        self.look_around();
+        // Refresh observations before deciding, since an agent may have just disconnected.
+        self.poll_agents();
         let Some(failed) = self.running.get_mut(&id).map(|(_, rollout)| rollout.evaluate(now)) else {
             return Ok(());
         };
@@ -321,10 +330,10 @@ impl Rollouts {
         let unchanged = || AssignmentChange::of(Assignment { updated_at: now, ..assignment.clone() });
         let Some(mut change) = change.or_else(|| (!failed.is_empty()).then(unchanged)) else { return Ok(()) };
         if let Some((_, rollout)) = self.running.get(&id) {
-            let noted = &mut record(&mut change.assignment).coverage;
-            *noted = Coverage { validation: noted.validation, ..rollout.status(now).coverage };
+            let recorded = &mut record(&mut change.assignment).coverage;
+            *recorded = Coverage { validation: recorded.validation, ..rollout.status(now).coverage };
         }
-        self.carry_out(&plan, AssignmentChange { failed: failed.clone(), ..change }).await?;
+        self.commit_change(&plan, AssignmentChange { failed: failed.clone(), ..change }).await?;
         if let Some((_, rollout)) = self.running.get_mut(&id) {
             failed.into_iter().for_each(|(uid, kind)| rollout.record(uid, kind));
             if drains {
@@ -345,7 +354,7 @@ impl Rollouts {
         match rollout.step(now, 1) {
             Step::Wait(_) => return Ok((None, false)),
             Step::Stop(fault) => return Ok((Some(self.stop(plan, assignment, fault, now).await?), false)),
-            // A failure on the known agents is reason enough to stop, but going on needs all of them.
+            // A failure on the known agents is enough to stop, but proceeding requires all servers to be in sync.
             _ if !self.is_synced(assignment) => return Ok((None, false)),
             Step::Release(_) | Step::AskApproval | Step::Finish => {}
         }
@@ -385,30 +394,31 @@ impl Rollouts {
             change.event = steps::event(plan, &change.assignment);
         }
         if !change.grant.is_empty() {
-            let noted = record(&mut change.assignment);
-            (noted.fleet, noted.coverage.validation) = (fleet, noted.coverage.validation + validated);
+            let recorded = record(&mut change.assignment);
+            recorded.fleet = fleet;
+            recorded.coverage.validation += validated;
         }
         let drains = count > 0 && change.grant.len() == count;
         Ok((Some(change), drains))
     }
 
-    /// Writes a change, takes it into the plan, and tells the agents that it is about.
-    async fn carry_out(&self, plan: &Plan, change: AssignmentChange) -> Result<(), StoreError> {
+    /// Persists a change, applies it to the plan and updates the affected agents.
+    async fn commit_change(&self, plan: &Plan, change: AssignmentChange) -> Result<(), StoreError> {
         let id = change.assignment.id;
-        let entry = entry(plan, &change);
-        let Some(now) = self.store.change_assignment(change.clone(), entry).await? else {
-            self.configs.peers.doubt.notify_one();
+        let entry = audit_entry(plan, &change);
+        let Some(updated) = self.store.change_assignment(change.clone(), entry).await? else {
+            self.configs.peers.reload_requested.notify_one();
             return Ok(());
         };
         tracing::info!(
             assignment = id.0,
-            state = %now.state,
+            state = %updated.state,
             released = change.grant.len(),
-            "assignment {id}: {}", in_words(&change)
+            "assignment {id}: {}", describe(&change)
         );
         let mut next = plan.clone();
-        next.apply(&change, now);
-        next.learn(&self.store).await?;
+        next.apply(&change, updated);
+        next.load_revisions(&self.store).await?;
         let is_reordered = next.withdrawn != plan.withdrawn;
         self.configs.set_plan(next);
         self.hub.assignments_changed([id]);

@@ -60,7 +60,7 @@ impl From<ChangeError> for ApiError {
         match error {
             ChangeError::Store(error) => error.into(),
             ChangeError::Unknown(_) => Self::not_found(error.to_string()),
-            ChangeError::Meanwhile => Self::changed(error.to_string()),
+            ChangeError::Conflict => Self::changed(error.to_string()),
             ChangeError::Seal(error) => Self::internal(&error),
             ChangeError::State(_) | ChangeError::Secret(_) => Self::conflict(error.to_string()),
         }

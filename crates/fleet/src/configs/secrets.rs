@@ -1,4 +1,4 @@
-//! The secrets that configurations reference: opened once, held in the plan, and filled into offers.
+//! The secrets that configurations reference: decrypted once, held in the plan and substituted into offers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +17,7 @@ use server_base::secrets::Sealer;
 use store::{AuditEntry, ConfigSecret, Store, StoreError};
 use zeroize::Zeroizing;
 
-use super::{ChangeError, Configs, Plan, checked};
+use super::{ChangeError, Configs, Plan, to_config_files};
 use crate::opamp::Endpoint;
 
 type Version = (ConfigSecret, Zeroizing<String>);
@@ -29,7 +29,7 @@ pub(crate) struct Secrets {
     versions: Vec<Version>,
     /// A keyed hash of each version's value.
     digests: Vec<[u8; 32]>,
-    /// Knows retired versions too.
+    /// Also masks retired versions.
     pub(crate) scrubber: Scrubber,
 }
 
@@ -86,13 +86,14 @@ impl Secrets {
         &self.digests[index]
     }
 
-    /// Checks all that does not depend on an agent: the syntax of references, and the secrets that they name in full.
+    /// Runs the checks that do not depend on an agent: reference syntax, and secrets that are referenced by a fixed
+    /// name.
     pub(crate) fn check(&self, files: &ConfigFiles) -> Result<(), Problem> {
         if !needs_rendering(files) {
             return self.offer(files).map(drop);
         }
         let (template, values) = (Template::of(files)?, Values::of(files)?);
-        let problem = |name: &str, why: &str| {
+        let problem = |name: &str, reason: &str| {
             let file = files.iter().find(|file| file.body.contains(&format!("${{secret:{name}}}")));
             let file = file.map_or(VARIABLES_FILE, |file| &file.name).to_owned();
             Problem {
@@ -100,7 +101,7 @@ impl Secrets {
                 line: 0,
                 column: 0,
                 severity: Severity::Error,
-                message: format!("secret {name:?} {why}"),
+                message: format!("secret {name:?} {reason}"),
             }
         };
         let find = |name: &str| {
@@ -108,9 +109,9 @@ impl Secrets {
                 || problem(name, &format!("not found; set it with `muster configs secrets set {name}`"));
             self.get(name).map(|(_, value)| value.as_str()).ok_or_else(missing)
         };
-        for hole in template.holes() {
+        for hole in template.placeholders() {
             if let Reference::Secret(name) = &hole.reference {
-                hole.check(find(name)?).map_err(|why| problem(name, why))?;
+                hole.check(find(name)?).map_err(|reason| problem(name, reason))?;
             }
         }
         values.secrets.values().try_for_each(|name| find(name).map(drop))
@@ -143,7 +144,7 @@ impl Secrets {
         Ok(ConfigOffer::with_hash(rendered.to_wire(), hash.to_vec().into()))
     }
 
-    /// Free text without stored secrets and without anything that looks like a secret.
+    /// Masks stored secrets and anything that looks like a secret in free text.
     pub(crate) fn mask(&self, text: &str) -> String {
         redact_message(&self.scrubber.text(text))
     }
@@ -156,7 +157,7 @@ impl Configs {
         server: &Server<Endpoint>,
         name: String,
         value: Zeroizing<String>,
-        by: AuditEntry,
+        audit: AuditEntry,
     ) -> Result<ConfigSecret, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
@@ -167,8 +168,8 @@ impl Configs {
         let versions = old.versions.iter().filter(|(row, _)| row.name == name).map(|(row, _)| row.version);
         let version = versions.max().unwrap_or(0) + 1;
         let sealed = old.sealer.seal(&ConfigSecret::sealed_as(&name, version), value.as_bytes())?;
-        let created_by = by.actor.name.clone();
-        let row = ConfigSecret { name, version, sealed, created_by, created_at: by.at, is_current: true };
+        let created_by = audit.actor.name.clone();
+        let row = ConfigSecret { name, version, sealed, created_by, created_at: audit.at, is_current: true };
         let next =
             plan.with_secrets(old.replacing(&row.name, Some((row.clone(), value))), &self.store).await?;
         for known in next.revisions() {
@@ -178,14 +179,16 @@ impl Configs {
                     .map_err(|problem| unusable(&known.config, known.number, &problem))?;
             }
         }
-        self.store.put_config_secret(row.clone(), by.with(None, Some(json!({ "version": version })))).await?;
+        self.store
+            .put_config_secret(row.clone(), audit.with(None, Some(json!({ "version": version }))))
+            .await?;
         self.set_plan(next);
         Self::decide_all(server).await;
         Ok(row)
     }
 
     /// Removes a secret that is not in use; false if there is no such secret.
-    pub(crate) async fn remove_secret(&self, name: &str, by: AuditEntry) -> Result<bool, ChangeError> {
+    pub(crate) async fn remove_secret(&self, name: &str, audit: AuditEntry) -> Result<bool, ChangeError> {
         let _changing = self.changing.lock().await;
         let plan = self.plan();
         let Some((row, _)) = plan.secrets.get(name) else { return Ok(false) };
@@ -196,7 +199,7 @@ impl Configs {
             )));
         }
         let next = plan.with_secrets(plan.secrets.replacing(name, None), &self.store).await?;
-        let entry = by.with(Some(json!({ "version": row.version })), None);
+        let entry = audit.with(Some(json!({ "version": row.version })), None);
         self.store.retire_config_secret(name.to_owned(), entry).await?;
         self.set_plan(next);
         Ok(true)
@@ -217,7 +220,7 @@ impl Configs {
         let (plan, mut users) = (self.plan(), BTreeMap::<_, BTreeSet<_>>::new());
         for id in revisions {
             let Some((config, _, files)) = self.store.revision_by_id(id).await? else { continue };
-            for name in checked(&files).iter().flat_map(|files| used(&plan, files)) {
+            for name in to_config_files(&files).iter().flat_map(|files| used(&plan, files)) {
                 users.entry(name).or_default().insert(config.clone());
             }
         }
@@ -227,7 +230,7 @@ impl Configs {
     /// Refuses a revision whose secrets cannot be filled in, such as an old one whose secret has been removed.
     pub(super) async fn require_secrets(&self, plan: &Plan, id: RevisionId) -> Result<(), ChangeError> {
         if let Some((config, row, files)) = self.store.revision_by_id(id).await?
-            && let Ok(files) = checked(&files)
+            && let Ok(files) = to_config_files(&files)
         {
             plan.secrets.check(&files).map_err(|problem| unusable(&config, row.number, &problem))?;
         }
@@ -235,7 +238,7 @@ impl Configs {
     }
 }
 
-/// The secrets that files name, or select with a value that a label or an assigned revision has.
+/// Returns the secrets that files reference directly, or select through a value from a label or an assigned revision.
 fn used(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
     let Some(template) = needs_rendering(files).then(|| Template::of(files).ok()).flatten() else {
         return references(files);
@@ -244,7 +247,7 @@ fn used(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
         plan.revisions().filter(|known| known.needs_rendering).filter_map(|known| known.files.as_ref());
     let values: Vec<_> = assigned.chain([files]).filter_map(|files| Values::of(files).ok()).collect();
     let mut names: BTreeSet<_> = Values::of(files).unwrap_or_default().secrets.into_values().collect();
-    for hole in template.holes() {
+    for hole in template.placeholders() {
         match &hole.reference {
             Reference::Secret(name) => drop(names.insert(name.clone())),
             Reference::Selected(before, it, after) => {
@@ -260,6 +263,6 @@ fn used(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
 
 fn unusable(config: &str, number: u32, problem: &Problem) -> ChangeError {
     let Problem { file, line, column, message, .. } = problem;
-    let place = if *line == 0 { String::new() } else { format!(":{line}:{column}") };
-    ChangeError::Secret(format!("{config} revision {number}: {file}{place}: {message}"))
+    let position = if *line == 0 { String::new() } else { format!(":{line}:{column}") };
+    ChangeError::Secret(format!("{config} revision {number}: {file}{position}: {message}"))
 }

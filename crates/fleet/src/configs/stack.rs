@@ -1,13 +1,13 @@
-//! What an agent with layers or variables is to run: its base, its layers in merge order, and the offer that they make.
-//! The agent reports on the whole, and [`Stack`] turns that into a state for each part, so that a failure is charged to
-//! the part that changed. Other agents have no stack.
+//! The desired configuration of an agent with layers or variables: its base, its layers in merge order, and the
+//! resulting offer. The agent reports on the whole offer, and `Stack` derives a state for each part, so that a failure
+//! is attributed to the part that changed. Other agents have no stack.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent_config::bridge;
-use model::assignment::{By, Desired, Standing};
-use model::{AssignmentId, AssignmentState, Attributes, ConfigState, Place, RevisionId, Slot};
+use model::assignment::{ApplyStatus, Desired, DesiredSource};
+use model::{AssignmentId, AssignmentState, Attributes, ConfigPlacement, ConfigState, RevisionId, Slot};
 use opamp_proto::InstanceUid;
 use opamp_proto::server::ConfigOffer;
 
@@ -18,13 +18,13 @@ use super::offers::Tracked;
 const NO_BASE: &str = "it runs a configuration that no assignment provides, and a layer alone would replace it; \
                        assign a base configuration";
 
-/// The facts about an agent that decide its stack.
+/// The agent properties that determine its stack.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Subject<'a> {
     pub(super) uid: InstanceUid,
     pub(super) attributes: &'a Attributes,
     /// The config hash that it reports.
-    pub(super) held: &'a [u8],
+    pub(super) applied_hash: &'a [u8],
 }
 
 /// The base or one layer.
@@ -34,23 +34,23 @@ pub(super) struct Part {
     pub(super) desired: Desired,
     /// What it adds to the offer.
     pub(super) revision: Option<RevisionId>,
-    /// Why the agent cannot take its revision, or the one that is being rolled out.
+    /// Why the agent cannot accept its revision, or the one being rolled out.
     pub(super) refusal: Option<Box<str>>,
     /// What it added to the last offer that the agent applied; `None` if this session has seen none.
     applied: Option<Option<RevisionId>>,
-    /// Whether a failure of the offer is charged to it.
+    /// Whether a failure of the offer is attributed to it.
     is_blamed: bool,
     was_healthy: bool,
-    /// What the rollout task last heard of it.
-    pub(super) told: Option<(ConfigState, Option<Standing>)>,
+    /// The state last reported to the rollout task.
+    pub(super) last_reported: Option<(ConfigState, Option<ApplyStatus>)>,
 }
 
-/// What the parts make together.
+/// The result of combining the parts.
 #[derive(Debug)]
 pub(super) enum Outcome {
     /// They add no revision, so the base's assignment decides alone.
     Plain,
-    /// The last layer of an agent without a base is taken back.
+    /// The last layer of an agent without a base is being removed.
     Emptied(Arc<ConfigOffer>),
     Rendered(Arc<Rendering>, Arc<ConfigOffer>),
     /// The agent is offered nothing, for this reason.
@@ -67,11 +67,11 @@ pub(super) struct Stack {
 
 impl Part {
     const fn new(slot: Slot, desired: Desired) -> Self {
-        let (revision, refusal, applied, told) = (desired.revision(), None, None, None);
-        Self { slot, desired, revision, refusal, applied, is_blamed: false, was_healthy: true, told }
+        let (revision, refusal, applied, last_reported) = (desired.revision(), None, None, None);
+        Self { slot, desired, revision, refusal, applied, is_blamed: false, was_healthy: true, last_reported }
     }
 
-    /// The revision that a rollout is bringing, unless the agent has been given it.
+    /// Returns the revision being rolled out, unless the agent already has it.
     fn pending(&self, plan: &Plan) -> Option<RevisionId> {
         let one = plan.assignment(self.desired.assignment()?)?;
         let is_open = matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused);
@@ -82,8 +82,9 @@ impl Part {
         self.applied == Some(self.revision)
     }
 
-    /// How likely it is the cause of a failure: it has changed, in a rollout that is not over, which has failed here.
-    fn suspicion(&self, plan: &Plan, uid: InstanceUid) -> u8 {
+    /// Scores how likely this part caused a failure. One point each for having changed, being in an open rollout, and
+    /// having already failed on this agent.
+    fn blame_score(&self, plan: &Plan, uid: InstanceUid) -> u8 {
         if self.is_applied() {
             return 0;
         }
@@ -109,7 +110,7 @@ impl Stack {
         if let Desired::Waiting(id) = desired
             && !layers.is_empty()
         {
-            // Until its turn comes, it runs the base of a weaker assignment.
+            // Until it is released, it runs the base of a lower-priority assignment.
             base.revision =
                 plan.assignment(id).and_then(|one| plan.shadowed(one, agent.uid, agent.attributes));
         }
@@ -121,7 +122,7 @@ impl Stack {
         Some(stack)
     }
 
-    /// Whether a change of this assignment leaves its part as it is, as the end of a rollout does for released agents.
+    /// Whether a change to this assignment leaves its part unchanged, as the end of a rollout does for released agents.
     pub(super) fn is_current(&self, plan: &Plan, uid: InstanceUid, id: AssignmentId) -> bool {
         self.parts.iter().any(|part| {
             part.desired.assignment() == Some(id)
@@ -131,7 +132,7 @@ impl Stack {
         })
     }
 
-    /// A base that agents get as it is.
+    /// Returns a stack with only a base that needs no rendering.
     pub(super) fn plain(desired: Desired) -> Self {
         Self { parts: vec![Part::new(Slot::Config, desired)], outcome: Outcome::Plain }
     }
@@ -143,10 +144,11 @@ impl Stack {
             part.refusal = part.revision.and_then(unsuitable).map(Into::into);
             part.revision = part.revision.filter(|_| part.refusal.is_none());
         }
-        // An offer to a Bridge leaves the resources alone that it does not name.
+        // An offer to a Bridge does not affect resources that it omits.
         if self.base().revision.is_none() && !is_bridge && !self.may_go_without_base(plan, agent) {
             for part in &mut self.parts[1..] {
-                (part.revision, part.refusal) = (None, Some(NO_BASE.into()));
+                part.revision = None;
+                part.refusal = Some(NO_BASE.into());
             }
         }
         for index in 0..self.parts.len() {
@@ -175,11 +177,15 @@ impl Stack {
             cleared @ Desired::Clear(_) => {
                 plan.offer(agent.uid, cleared).is_some_and(|it| is_blank(it.hash()))
             }
-            _ => agent.held.is_empty() || is_blank(agent.held) || is_baseless(agent.held),
+            _ => {
+                agent.applied_hash.is_empty()
+                    || is_blank(agent.applied_hash)
+                    || is_baseless(agent.applied_hash)
+            }
         }
     }
 
-    /// The offer that takes back the last layer. It lets a Collector run its local files.
+    /// Returns the offer that removes the last layer. It lets a Collector run its local files.
     fn emptied(&self, plan: &Plan) -> Option<Arc<ConfigOffer>> {
         let cleared = self.cleared().filter(|part| part.slot.is_layer())?;
         let known = plan.revision(plan.assignment(cleared.desired.assignment()?)?.goal()?)?;
@@ -219,7 +225,7 @@ impl Stack {
         if let Outcome::Rendered(rendering, _) = &self.outcome { Some(rendering) } else { None }
     }
 
-    /// What the agent is to be offered.
+    /// Returns the offer for the agent.
     pub(super) fn offer<'a>(&'a self, plan: &'a Plan, uid: InstanceUid) -> Option<&'a Arc<ConfigOffer>> {
         match &self.outcome {
             Outcome::Plain => plan.offer(uid, self.base().desired),
@@ -233,66 +239,72 @@ impl Stack {
         self.parts.iter().any(|part| part.desired.assignment() == Some(id))
     }
 
-    /// The decision that stands for the whole offer: that of the part that changed, if one did.
+    /// Returns the decision that represents the whole offer: that of the changed part, if any.
     pub(super) fn lead(&self) -> Desired {
         let included = self.parts.iter().filter_map(|part| Some((part, part.revision?)));
         match included.max_by_key(|(part, _)| (part.is_blamed, !part.is_applied())) {
             Some((part, _)) if part.desired.revision().is_some() => part.desired,
-            Some((_, shadowed)) => Desired::Revision(By::Override, shadowed),
+            Some((_, shadowed)) => Desired::Revision(DesiredSource::Override, shadowed),
             None if matches!(self.outcome, Outcome::Plain) => self.base().desired,
             None => self.cleared().unwrap_or(self.base()).desired,
         }
     }
 
-    /// The resources that the offer deletes on a Bridge: those that it marks, and those that a part that is being
-    /// cleared gave to this Bridge and no other part names.
+    /// Returns the resources that the offer deletes on a Bridge: those marked for deletion, and those from a part being
+    /// cleared that no other part lists.
     pub(super) fn deletions(&self, plan: &Plan) -> BTreeSet<String> {
         let is_clearing = |part: &&Part| {
             let one = part.desired.assignment().and_then(|id| plan.assignment(id));
             one.is_some_and(|one| one.state == AssignmentState::Clearing)
         };
-        let had = |part: &Part| plan.revision(part.applied??)?.contents.as_ref();
-        let cleared = self.parts.iter().filter(is_clearing).filter_map(had).flat_map(|had| &had.resources);
+        let applied_contents = |part: &Part| plan.revision(part.applied??)?.contents.as_ref();
+        let cleared = self
+            .parts
+            .iter()
+            .filter(is_clearing)
+            .filter_map(applied_contents)
+            .flat_map(|applied_contents| &applied_contents.resources);
         let offered = self.rendering().map(|rendering| &rendering.composition.contents);
         let cleared = cleared.filter(|name| offered.is_none_or(|it| !it.resources.contains(*name)));
         cleared.chain(offered.into_iter().flat_map(|it| &it.deletions)).cloned().collect()
     }
 
-    /// Takes over what the session has learnt about the same parts.
+    /// Carries over per-part state from the previous stack.
     pub(super) fn inherit(&mut self, old: Option<&Self>, is_healthy: bool) {
         for part in &mut self.parts {
             let known = old.and_then(|old| old.parts.iter().find(|one| one.slot == part.slot));
             let same = known.filter(|one| one.desired == part.desired);
             part.applied = known.and_then(|one| one.applied);
             part.was_healthy = same.map_or(is_healthy, |one| one.was_healthy);
-            part.told = same.filter(|one| one.refusal == part.refusal).and_then(|one| one.told);
+            part.last_reported =
+                same.filter(|one| one.refusal == part.refusal).and_then(|one| one.last_reported);
         }
     }
 
-    /// Notes whether the agent has applied the offer, and which parts would be to blame if it failed.
+    /// Records whether the agent has applied the offer, and which parts a failure would be attributed to.
     pub(super) fn observe(&mut self, plan: &Plan, uid: InstanceUid, is_applied: bool) {
         if is_applied {
             self.parts.iter_mut().for_each(|part| part.applied = Some(part.revision));
         }
-        let most = self.parts.iter().map(|part| part.suspicion(plan, uid)).max();
+        let max_score = self.parts.iter().map(|part| part.blame_score(plan, uid)).max();
         for part in &mut self.parts {
-            part.is_blamed = Some(part.suspicion(plan, uid)) == most;
+            part.is_blamed = Some(part.blame_score(plan, uid)) == max_score;
         }
     }
 
     /// The standing of a part, given that of the whole offer. Another part's failure leaves it undecided.
-    pub(super) fn standing(part: &Part, whole: Option<Standing>) -> Option<Standing> {
+    pub(super) fn standing(part: &Part, whole: Option<ApplyStatus>) -> Option<ApplyStatus> {
         match (part.desired, whole) {
             (Desired::Unmanaged | Desired::Waiting(_), _) => None,
-            (_, Some(Standing::Failed)) if !part.is_blamed => Some(Standing::Applying),
+            (_, Some(ApplyStatus::Failed)) if !part.is_blamed => Some(ApplyStatus::Applying),
             // Nothing is offered, so no rollout waits for an answer.
-            (_, None) => Some(Standing::Applied),
+            (_, None) => Some(ApplyStatus::Applied),
             _ => whole,
         }
     }
 
-    /// The names of the layers that a failure is charged to; none if the base is among the suspects.
-    pub(super) fn culprits(&self, plan: &Plan) -> Option<String> {
+    /// Returns the names of the layers that a failure is attributed to, or `None` if the base is also blamed.
+    pub(super) fn blamed_layers(&self, plan: &Plan) -> Option<String> {
         let name = |part: &Part| {
             let goal = plan.assignment(part.desired.assignment()?)?.goal();
             Some(plan.revision(goal?)?.config.as_str())
@@ -305,23 +317,23 @@ impl Stack {
     pub(super) fn tracked(
         part: &Part,
         (state, reason): &(ConfigState, String),
-        whole: Option<Standing>,
+        whole: Option<ApplyStatus>,
     ) -> Tracked {
         use ConfigState as S;
         let standing = Self::standing(part, whole);
-        let is_done = standing == Some(Standing::Applied);
+        let is_done = standing == Some(ApplyStatus::Applied);
         let (state, reason) = match (&part.refusal, part.desired) {
-            (Some(why), _) => (S::NotConfigurable, &**why),
+            (Some(cause), _) => (S::NotConfigurable, &**cause),
             _ if *state == S::NotConfigurable => (*state, reason.as_str()),
             (_, Desired::Waiting(_)) => (S::Unmanaged, "not released to this agent"),
             (_, Desired::Clear(_)) if is_done => (S::Unmanaged, "the layer was taken back"),
-            _ if is_done || standing == Some(Standing::Failed) => (*state, reason.as_str()),
+            _ if is_done || standing == Some(ApplyStatus::Failed) => (*state, reason.as_str()),
             _ if part.is_applied() && part.revision.is_some() => (S::InSync, ""),
             _ if *state == S::Failed => (S::Offered, "another part of its configuration has failed"),
             _ => (*state, reason.as_str()),
         };
         let (assignment, revision) = (part.desired.assignment(), part.desired.revision());
-        let place = Place { state, assignment, revision, reason: reason.to_owned() };
+        let place = ConfigPlacement { state, assignment, revision, reason: reason.to_owned() };
         Tracked { desired: part.desired, place, standing, was_healthy: part.was_healthy }
     }
 }

@@ -1,4 +1,5 @@
-//! Brings the labels that agents got from their enrolment token into the plan, before anything is decided about them.
+//! Loads the labels that agents got from their enrolment token into the plan, before any assignment is evaluated for
+//! them.
 
 use std::sync::Mutex;
 
@@ -10,7 +11,7 @@ use super::{Configs, Plan};
 use crate::peers::{Notice, wrap};
 
 impl Configs {
-    /// Returns when the plan has an agent's stored labels. Agents that wait in `queue` together share one copy of the plan.
+    /// Returns once the plan has the agent's stored labels. Agents waiting in `queue` together share one plan update.
     pub(crate) async fn admit_labels(
         &self,
         queue: &Mutex<Vec<InstanceUid>>,
@@ -18,7 +19,7 @@ impl Configs {
     ) -> Result<(), StoreError> {
         lock(queue).push(uid);
         let _changing = self.changing.lock().await;
-        // They stay queued until it is done: this call may fail, or be cancelled with its connection.
+        // Keep them queued until done, since this call may fail or be cancelled with its connection.
         let uids = lock(queue).clone();
         if !uids.is_empty() {
             self.read_labels(uids.clone()).await?;
@@ -28,7 +29,7 @@ impl Configs {
         Ok(())
     }
 
-    /// The same for agents that another server admitted.
+    /// Like `admit_labels`, for agents that another server admitted.
     pub(crate) async fn adopt_labels(&self, uids: Vec<InstanceUid>) -> Result<(), StoreError> {
         let _changing = self.changing.lock().await;
         self.read_labels(uids).await

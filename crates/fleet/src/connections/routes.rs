@@ -12,7 +12,7 @@ use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
-use store::{Changed, ConfigRow, Expected};
+use store::{ChangeOutcome, ConfigRow, Expected};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -55,7 +55,8 @@ async fn show(
     find(&context, &name, revision).await
 }
 
-/// Creates a connection profile or adds a revision. Agents get it only through an assignment. For operators.
+/// Creates a connection profile or adds a revision. Agents get it only through an assignment. Requires the operator
+/// role.
 #[utoipa::path(put, path = "/connections/{name}", operation_id = "set_connection", tag = "connections",
     params(("name" = String, Path, description = "Profile name.")), request_body = ConnectionSettings,
     responses((status = OK, description = "The latest revision.", body = ConnectionProfile)))]
@@ -72,7 +73,7 @@ async fn set(
     find(&context, &name, None).await
 }
 
-/// Deletes a connection profile that is not assigned. For operators.
+/// Deletes a connection profile that is not assigned. Requires the operator role.
 #[utoipa::path(delete, path = "/connections/{name}", operation_id = "delete_connection", tag = "connections",
     params(("name" = String, Path, description = "Profile name.")),
     responses((status = NO_CONTENT, description = "Deleted.")))]
@@ -84,16 +85,16 @@ async fn remove(
     caller.require(Role::Operator)?;
     let entry = caller.entry("connection.delete", resource(&name));
     match context.store.delete_config(resource(&name), Expected::default(), entry).await? {
-        Changed::Done(row) => context.hub.configs_changed([row.name]),
-        Changed::InUse(_) => {
+        ChangeOutcome::Done(row) => context.hub.configs_changed([row.name]),
+        ChangeOutcome::InUse(_) => {
             return Err(ApiError::conflict(format!("{name} is assigned; remove its assignments first")));
         }
-        Changed::Unknown | Changed::Meanwhile => return Err(not_found(&name)),
+        ChangeOutcome::Unknown | ChangeOutcome::Conflict => return Err(not_found(&name)),
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Creates a successor for an enrolment token and offers it to the token's agents. For operators.
+/// Creates a successor for an enrolment token and offers it to the token's agents. Requires the operator role.
 #[utoipa::path(post, path = "/tokens/{id}/rotate", operation_id = "rotate_token", tag = "connections",
     params(("id" = String, Path, description = "Token ID.")),
     responses((status = CREATED, description = "The new token, shown only once.", body = RotatedToken)))]

@@ -15,11 +15,11 @@ const USE_SECRET: &str =
     "must not contain a credential; store it with `muster configs secrets set NAME` and write ${secret:NAME}";
 const MAX_HEARTBEAT: u64 = 600;
 
-/// The field within a destination, and the rule that it breaks.
-type Checked = Result<(), (String, &'static str)>;
+/// The error is the field within a destination and the rule that it breaks.
+type CheckResult = Result<(), (String, &'static str)>;
 
-fn require(holds: bool, field: &str, rule: &'static str) -> Checked {
-    if holds { Ok(()) } else { Err((field.to_owned(), rule)) }
+fn require(condition: bool, field: &str, rule: &'static str) -> CheckResult {
+    if condition { Ok(()) } else { Err((field.to_owned(), rule)) }
 }
 
 fn destinations(settings: &ConnectionSettings) -> impl Iterator<Item = (String, Slot, &Destination)> {
@@ -38,9 +38,9 @@ fn destinations(settings: &ConnectionSettings) -> impl Iterator<Item = (String, 
     )
 }
 
-fn each(
+fn check_destinations(
     settings: &ConnectionSettings,
-    check: impl Fn(Slot, &Destination) -> Checked,
+    check: impl Fn(Slot, &Destination) -> CheckResult,
 ) -> Result<(), ApiError> {
     destinations(settings).try_for_each(|(path, slot, to)| {
         check(slot, to).map_err(|(field, rule)| {
@@ -51,13 +51,13 @@ fn each(
 }
 
 /// Checks the settings as they are stored and shown to viewers, and returns their slot.
-pub(super) fn written(settings: &ConnectionSettings) -> Result<Slot, ApiError> {
+pub(super) fn check_stored(settings: &ConnectionSettings) -> Result<Slot, ApiError> {
     let mut slots = destinations(settings).map(|(_, slot, _)| slot);
     let Some(slot) = slots.next().filter(|first| slots.all(|slot| slot == *first)) else {
         let rule = "a profile has exactly one kind of settings: opamp, own telemetry (own_metrics, own_traces, own_logs) or other_connections";
         return Err(ApiError::unprocessable(None, rule));
     };
-    each(settings, |_, to| {
+    check_destinations(settings, |_, to| {
         let is_metrics = settings.own_metrics.as_ref().is_some_and(|metrics| std::ptr::eq(metrics, to));
         let is_alone = *to == Destination { this_server: true, ..Destination::default() };
         let rule = "applies only to own_metrics, and takes no other fields";
@@ -67,7 +67,7 @@ pub(super) fn written(settings: &ConnectionSettings) -> Result<Slot, ApiError> {
     Ok(slot)
 }
 
-fn no_literal_credentials(to: &Destination) -> Checked {
+fn no_literal_credentials(to: &Destination) -> CheckResult {
     let is_reference = |value: &str| value.contains("${secret:");
     let proxy = to.proxy.clone().unwrap_or_default();
     for (field, map) in [
@@ -104,8 +104,8 @@ fn no_literal_credentials(to: &Destination) -> Checked {
 }
 
 /// Checks the settings as agents receive them, with the secrets filled in.
-pub(super) fn rendered(settings: &ConnectionSettings) -> Result<(), ApiError> {
-    each(settings, |slot, to| {
+pub(super) fn check_rendered(settings: &ConnectionSettings) -> Result<(), ApiError> {
+    check_destinations(settings, |slot, to| {
         if !to.this_server {
             endpoint(slot, &to.endpoint)?;
         }
@@ -151,7 +151,7 @@ fn url(text: &str, schemes: &[&str]) -> Option<Url> {
     Url::parse(text).ok().filter(|url| is_plain && url.has_host() && schemes.contains(&url.scheme()))
 }
 
-fn endpoint(slot: Slot, text: &str) -> Checked {
+fn endpoint(slot: Slot, text: &str) -> CheckResult {
     let (valid, rule) = match slot {
         Slot::Opamp => (
             text.is_empty() || url(text, &["ws", "wss", "http", "https"]).is_some(),
@@ -166,14 +166,14 @@ fn endpoint(slot: Slot, text: &str) -> Checked {
     require(valid, "endpoint", rule)
 }
 
-fn headers(field: &str, headers: &BTreeMap<String, String>) -> Checked {
+fn headers(field: &str, headers: &BTreeMap<String, String>) -> CheckResult {
     headers.iter().try_for_each(|(name, value)| {
         let valid = HeaderName::try_from(name).is_ok() && HeaderValue::try_from(value).is_ok();
         require(valid, &format!("{field}.{name}"), "is not a valid HTTP header")
     })
 }
 
-fn tls(tls: &DestinationTls) -> Checked {
+fn tls(tls: &DestinationTls) -> CheckResult {
     require(tls.ca_pem.is_empty() || is_certificates(&tls.ca_pem), "tls.ca_pem", "must be PEM certificates")?;
     for (field, version) in [("tls.min_version", &tls.min_version), ("tls.max_version", &tls.max_version)] {
         require(matches!(version.as_str(), "" | "1.2" | "1.3"), field, "must be 1.2 or 1.3")?;

@@ -1,4 +1,4 @@
-//! Requests to our own supervisors: validate a configuration, or return the agent's recent output. Neither requests
+//! Requests to Muster's supervisors: validate a configuration, or return the agent's recent output. Neither requests
 //! nor responses are logged, because both can hold secrets.
 
 use std::collections::HashMap;
@@ -25,7 +25,7 @@ pub(super) struct Pending {
 }
 
 impl CustomMessages {
-    /// Sends what `data` makes of a new ID. `None` if no response comes within `limit`.
+    /// Sends a request that `data` builds from a new ID. Returns `None` if no response arrives within `limit`.
     async fn request(
         &self,
         agent: &LiveAgent,
@@ -74,7 +74,7 @@ impl CustomMessages {
         Ok(response.and_then(|data| Some(String::from_utf8_lossy(data.get(ID_BYTES..)?).into_owned())))
     }
 
-    pub(super) fn responded(&self, agent: &LiveAgent, response: wire::CustomMessage) {
+    pub(super) fn handle_response(&self, agent: &LiveAgent, response: wire::CustomMessage) {
         let data = response.data;
         let id = if response.capability == VALIDATE_CAPABILITY {
             wire::RemoteConfigStatus::decode(data.clone()).unwrap_or_default().last_remote_config_hash

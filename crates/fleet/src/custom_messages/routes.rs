@@ -23,7 +23,7 @@ use server_base::http::request::{LargeBody, Parameters, PathPart};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{Logged, MAX_NAME};
+use super::{LogEntry, MAX_NAME};
 use crate::context::{Context, instance_uid};
 use crate::targets;
 
@@ -32,8 +32,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(list, send)).routes(routes!(validate_config)).routes(routes!(output))
 }
 
-/// Has one matching agent under Muster's supervisor validate a configuration, without saving or applying it. For
-/// operators.
+/// Validates a configuration on one matching agent under Muster's supervisor, without saving or applying it. Requires
+/// the operator role.
 #[utoipa::path(post, path = "/agents/validate-config", operation_id = "validate_config_on_agent", tag = "configs",
     request_body = ValidationRequest, responses((status = OK, description = "The agent's verdict.", body = Validation)))]
 async fn validate_config(
@@ -51,7 +51,7 @@ async fn validate_config(
     Ok(Json(context.configs.validate_files(&context.server, agents, request.files).await?))
 }
 
-/// Fetches the recent output of an agent under Muster's supervisor. For operators.
+/// Fetches the recent output of an agent under Muster's supervisor. Requires the operator role.
 #[utoipa::path(get, path = "/agents/{uid}/output", operation_id = "show_agent_output", tag = "agents",
     params(("uid" = String, Path, description = "The agent's instance_uid.")),
     responses((status = OK, description = "Up to 64 KiB, across restarts of the agent.", body = AgentOutput)))]
@@ -61,13 +61,13 @@ async fn output(
     PathPart(uid): PathPart,
 ) -> Result<Json<AgentOutput>, ApiError> {
     // A supervisor that polls over HTTP sees the request within 30 s by default.
-    const LIMIT: Duration = Duration::from_secs(40);
+    const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
     caller.require(Role::Operator)?;
     let uid = instance_uid(&uid)?;
-    targets::known(&context.store, uid).await?;
+    targets::require_agent(&context.store, uid).await?;
     let agent = context.server.agents().get(uid).filter(|agent| agent.data().is_approved());
     let agent = agent.ok_or_else(|| ApiError::conflict("the agent is not connected, or not approved"))?;
-    match context.server.handler().custom_messages.output(&agent, LIMIT).await {
+    match context.server.handler().custom_messages.output(&agent, RESPONSE_TIMEOUT).await {
         Ok(Some(text)) => Ok(Json(AgentOutput { text: context.configs.plan().secrets.scrubber.text(&text) })),
         Err(SendError::Unsupported) => Err(ApiError::conflict(
             "this agent does not report its output; run it under a current `muster supervisor`",
@@ -76,7 +76,7 @@ async fn output(
     }
 }
 
-/// Lists the recent custom messages to and from an agent. For operators.
+/// Lists the recent custom messages to and from an agent. Requires the operator role.
 #[utoipa::path(get, path = "/agents/{uid}/custom-messages", operation_id = "list_custom_messages", tag = "agents",
     params(("uid" = String, Path, description = "The agent's instance_uid."),
         ("after" = Option<u64>, Query, description = "Only messages with a higher sequence number.")),
@@ -90,12 +90,13 @@ async fn list(
     caller.require(Role::Operator)?;
     let after = parameters.only(&["after"])?.parse("after", "a sequence number", |text| text.parse().ok())?;
     let uid = instance_uid(&uid)?;
-    targets::known(&context.store, uid).await?;
+    targets::require_agent(&context.store, uid).await?;
     let logged = context.server.handler().custom_messages.after(uid, after.unwrap_or(0));
-    Ok(Json(CustomMessageList { items: logged.into_iter().map(|one| shown(&context, one)).collect() }))
+    Ok(Json(CustomMessageList { items: logged.into_iter().map(|one| to_api(&context, one)).collect() }))
 }
 
-/// Queues a custom message for a connected agent. Messages are delivered in order, at most once. For operators.
+/// Queues a custom message for a connected agent. Messages are delivered in order, at most once. Requires the operator
+/// role.
 #[utoipa::path(post, path = "/agents/{uid}/custom-messages", operation_id = "send_custom_message", tag = "agents",
     params(("uid" = String, Path, description = "The agent's instance_uid.")), request_body = NewCustomMessage,
     responses((status = ACCEPTED, description = "The queued message.", body = CustomMessage)))]
@@ -107,7 +108,7 @@ async fn send(
 ) -> Result<(StatusCode, Json<CustomMessage>), ApiError> {
     caller.require(Role::Operator)?;
     let (uid, message) = (instance_uid(&uid)?, validate(new)?);
-    targets::known(&context.store, uid).await?;
+    targets::require_agent(&context.store, uid).await?;
     let offline = || ApiError::conflict(format!("agent {uid} is not connected"));
     let agent = context.server.agents().get(uid).ok_or_else(offline)?;
     if !agent.data().is_approved() {
@@ -130,7 +131,7 @@ async fn send(
             }
             _ => offline(),
         })?;
-    Ok((StatusCode::ACCEPTED, Json(shown(&context, logged))))
+    Ok((StatusCode::ACCEPTED, Json(to_api(&context, logged))))
 }
 
 fn validate(new: NewCustomMessage) -> Result<wire::CustomMessage, ApiError> {
@@ -148,8 +149,8 @@ fn validate(new: NewCustomMessage) -> Result<wire::CustomMessage, ApiError> {
     Ok(wire::CustomMessage { capability: new.capability, r#type: new.kind, data: data.into() })
 }
 
-fn shown(context: &Context, logged: Logged) -> CustomMessage {
-    let Logged { sequence, at, direction, capability, kind, size, data } = logged;
+fn to_api(context: &Context, logged: LogEntry) -> CustomMessage {
+    let LogEntry { sequence, at, direction, capability, kind, size, data } = logged;
     let plan = context.configs.plan();
     let content = data.map(|data| {
         let mut masked = Vec::with_capacity(data.len());

@@ -1,5 +1,5 @@
-//! The enrolment tokens, in memory: every connection and every plain request is checked against them. Loaded at
-//! start and kept in step by whoever makes or revokes one. Found by SHA-256, so no secret is compared byte by byte.
+//! In-memory table of enrolment tokens, checked on every connection and HTTP request. Loaded at startup and updated
+//! when a token is created or revoked. Lookup is by SHA-256, so no secret is compared byte by byte.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -13,10 +13,10 @@ use model::{Credential, CredentialId, TokenHash, UnixMillis};
 use opamp_proto::InstanceUid;
 use tokio::sync::Notify;
 
-/// No token of ours is longer.
+/// Upper bound on the length of an issued token.
 const MAX_TOKEN: usize = 256;
 
-/// One token.
+/// An enrolment token.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) id: CredentialId,
@@ -24,7 +24,7 @@ pub(crate) struct Entry {
     pub(crate) has_labels: bool,
     agent_expiry: Option<Duration>,
     revoked: AtomicBool,
-    /// The last use that is not written yet; 0: none.
+    /// Time of the last use that is not yet persisted, or 0.
     used: AtomicI64,
 }
 
@@ -40,18 +40,17 @@ impl Entry {
         })
     }
 
-    /// Whether it is worth nothing any more.
     pub(crate) fn is_revoked(&self) -> bool {
         self.revoked.load(Ordering::Acquire)
     }
 
-    /// Notes a use.
+    /// Records a use.
     pub(crate) fn touch(&self, now: UnixMillis) {
         self.used.fetch_max(now.0, Ordering::Relaxed);
     }
 }
 
-/// All tokens.
+/// The table of enrolment tokens.
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
     by_hash: ArcSwap<HashMap<TokenHash, Arc<Entry>>>,
@@ -86,7 +85,7 @@ impl Credentials {
         self.by_hash.load().values().filter_map(|entry| entry.agent_expiry).min()
     }
 
-    /// Takes over a stored token; whether that revoked it here.
+    /// Merges a stored token. Returns whether this newly revoked it.
     pub(super) fn merge(&self, hash: TokenHash, credential: &Credential) -> bool {
         let known = self.by_hash.load().get(&hash).cloned();
         let Some(known) = known else {
@@ -101,7 +100,7 @@ impl Credentials {
         self.by_hash.load().iter().map(|(hash, entry)| (*hash, entry.is_revoked())).collect()
     }
 
-    /// Revokes and forgets a token that the store does not have. Returns its ID, which the store may give to another.
+    /// Revokes and removes a token that the store does not have. Returns its ID, which the store may reuse.
     pub(super) fn remove(&self, hash: TokenHash) -> Option<CredentialId> {
         let before = self.by_hash.rcu(|old| {
             let mut new = HashMap::clone(old);
@@ -113,7 +112,7 @@ impl Credentials {
         Some(entry.id)
     }
 
-    /// Marks a token as revoked, at once.
+    /// Marks a token as revoked, with immediate effect.
     pub(crate) fn revoke(&self, id: CredentialId) {
         for entry in self.by_hash.load().values().filter(|entry| entry.id == id) {
             entry.revoked.store(true, Ordering::Release);
@@ -127,7 +126,7 @@ impl Credentials {
         (!entry.is_revoked()).then_some(entry)
     }
 
-    /// The uses since the last call.
+    /// Returns the last-use times recorded since the previous call.
     pub(crate) fn take_uses(&self) -> Vec<(CredentialId, UnixMillis)> {
         let table = self.by_hash.load();
         let uses = table.values().map(|entry| (entry.id, UnixMillis(entry.used.swap(0, Ordering::Relaxed))));
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn auth_1_a_token_is_taken_as_bearer_and_as_the_password_of_basic() {
+    fn auth_1_token_is_accepted_as_bearer_or_basic_password() {
         let credentials = table("mst_ab");
         assert_eq!(credentials.find(&with("Bearer mst_ab")).unwrap().id, CredentialId(3));
         assert!(credentials.find(&with("bearer  mst_ab ")).is_some());
@@ -211,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn auth_3_anything_else_is_nobody() {
+    fn auth_3_other_authorization_values_are_rejected() {
         let credentials = table("mst_ab");
         for value in ["mst_ab", "Bearer", "Bearer mst_a", "Basic bXN0X2Fi", "Basic %%%", "Digest mst_ab"] {
             assert!(credentials.find(&with(value)).is_none(), "{value}");
@@ -221,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn revoke_3_a_revoked_token_is_nobody() {
+    fn revoked_token_is_rejected() {
         let credentials = table("mst_ab");
         let entry = credentials.find(&with("Bearer mst_ab")).unwrap();
         entry.touch(UnixMillis(5));

@@ -1,7 +1,7 @@
-//! Recognises a Kubernetes OpAMP Bridge that restarted. It makes up an `instance_uid` at each start, and is told to take
-//! its previous one, so it keeps its labels, pin, approval and place in rollouts.
+//! Recognises a restarted Kubernetes OpAMP Bridge. A Bridge generates a new `instance_uid` at each start and is
+//! reassigned its previous one, so it keeps its labels, pin, approval and place in rollouts.
 //!
-//! Labels can choose secrets, so a name that any holder of a shared token could claim is not enough. The Bridge must
+//! Labels can select secrets, so a name that any holder of a shared token could claim is not enough. The Bridge must
 //! report a resource with the same UID. Without resources, its token must serve only one cluster name.
 
 use std::collections::BTreeSet;
@@ -14,14 +14,14 @@ use opamp_server::StatusReport;
 use store::{Store, StoreError};
 
 const CLUSTER: &str = "k8s.cluster.name";
-/// In the description of every Bridge. Other agents are passed over without decoding theirs.
-const MARK: &[u8] = b"opamp-bridge";
+/// Appears in every Bridge's description. Lets other agents be skipped without decoding.
+const BRIDGE_MARKER: &[u8] = b"opamp-bridge";
 
 fn decode<M: Message + Default>(bytes: Option<&[u8]>) -> Option<M> {
     M::decode(bytes?).ok()
 }
 
-/// What a Bridge says about its cluster.
+/// What a Bridge reports about its cluster.
 struct Cluster {
     attributes: Attributes,
     uids: BTreeSet<String>,
@@ -37,10 +37,11 @@ impl Cluster {
         Some(Self { attributes, uids: resource::uids(&files.config_map), listed })
     }
 
-    /// `is_named`: both report the only cluster name of their token.
+    /// Whether `agent` is an earlier instance of this Bridge. `is_named` means that both report their token's only
+    /// cluster name.
     fn is_run_by(&self, agent: &AgentDetail, is_named: bool) -> bool {
         let Some(old) = Self::of(|part| agent.parts.get(part).map(|bytes| &bytes[..])) else { return false };
-        // A Bridge that still seems to be there may be a second one, which manages other resources.
+        // A Bridge that still appears connected may be a second one, which manages other resources.
         let is_other =
             agent.summary.state != ConnectionState::Disconnected && !old.listed.is_subset(&self.listed);
         !is_other
@@ -56,8 +57,9 @@ pub(crate) async fn previous_uid(
     uid: InstanceUid,
     first: &StatusReport<'_>,
 ) -> Result<Option<InstanceUid>, StoreError> {
-    let is_marked =
-        first.raw(Part::Description).is_some_and(|it| it.windows(MARK.len()).any(|it| it == MARK));
+    let is_marked = first
+        .raw(Part::Description)
+        .is_some_and(|it| it.windows(BRIDGE_MARKER.len()).any(|it| it == BRIDGE_MARKER));
     let Some(new) = is_marked.then(|| Cluster::of(|part| first.raw(part))).flatten() else { return Ok(None) };
     if token == store::trust::NO_TOKEN || store.agent_binding(uid).await?.is_some() {
         return Ok(None);

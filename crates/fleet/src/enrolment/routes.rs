@@ -1,5 +1,5 @@
-//! /api/v1/tokens: enrolment tokens. Making and revoking one is durable before the answer leaves, and reaches the
-//! connections of agents at once.
+//! /api/v1/tokens: enrolment tokens. Creation and revocation are durable before the response is sent, and apply to
+//! agent connections immediately.
 
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ use crate::context::Context;
 use crate::peers::Notice;
 use crate::revocation::{Finder, announce};
 
-/// A hundred years: "never" by another name, and sums of moments stay in range.
-const MAX_LIFE: u64 = 100 * 366 * 86_400;
+/// 100 years in seconds: effectively no expiry, while keeping timestamp arithmetic in range.
+const MAX_LIFETIME_SECONDS: u64 = 100 * 366 * 86_400;
 
 /// Lists enrolment tokens.
 #[utoipa::path(get, path = "/tokens", operation_id = "list_tokens", tag = "access",
@@ -36,7 +36,7 @@ pub(super) async fn list(
 ) -> Result<Json<AgentTokenList>, ApiError> {
     context.store.touch_credentials(context.credentials.take_uses()).await?;
     let mut tokens = context.store.credentials().await?;
-    tokens.retain(|token| caller.sees_agent(&token.defaults.labels));
+    tokens.retain(|token| caller.can_access_agent(&token.defaults.labels));
     Ok(Json(AgentTokenList { items: tokens.into_iter().map(token).collect() }))
 }
 
@@ -52,17 +52,18 @@ pub(super) async fn create(
     caller.require(Role::Operator)?;
     let NewAgentToken { label: wanted, expires_in_seconds, agent_labels, agent_expiry_seconds, .. } = new;
     let label = label("label", &wanted)?;
-    if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_LIFE).contains(&seconds)) {
-        let days = MAX_LIFE / 86_400;
+    if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_LIFETIME_SECONDS).contains(&seconds)) {
+        let days = MAX_LIFETIME_SECONDS / 86_400;
         let detail =
             format!("a token's lifetime must be between 1 second and {days} days; omit it for no expiry");
         return Err(ApiError::unprocessable(Some("expires_in_seconds".to_owned()), detail));
     }
-    if agent_expiry_seconds.is_some_and(|seconds| !(1..=MAX_LIFE).contains(&seconds)) {
-        let detail = format!("the agent expiry must be between 1 second and {} days", MAX_LIFE / 86_400);
+    if agent_expiry_seconds.is_some_and(|seconds| !(1..=MAX_LIFETIME_SECONDS).contains(&seconds)) {
+        let detail =
+            format!("the agent expiry must be between 1 second and {} days", MAX_LIFETIME_SECONDS / 86_400);
         return Err(ApiError::unprocessable(Some("agent_expiry_seconds".to_owned()), detail));
     }
-    let agent_labels = within(&context, &caller, agent_labels).await?;
+    let agent_labels = scoped_labels(&context, &caller, agent_labels).await?;
     LabelChange::replacing(agent_labels.clone())
         .map_err(|error| ApiError::unprocessable(Some("agent_labels".to_owned()), error.to_string()))?;
     let text = server_base::random::bytes()
@@ -71,14 +72,14 @@ pub(super) async fn create(
     let created_at = clock::now();
     let expires_at = expires_in_seconds.map(|seconds| created_at.after(Duration::from_secs(seconds)));
     let hash = text.hash();
-    let mut told = json!({ "label": label, "expires_at": expires_at.map(rfc3339) });
+    let mut details = json!({ "label": label, "expires_at": expires_at.map(rfc3339) });
     let defaults =
         AgentDefaults { labels: agent_labels, expiry: agent_expiry_seconds.map(Duration::from_secs) };
     if defaults != AgentDefaults::default() {
-        told["agent_labels"] = json!(defaults.labels);
-        told["agent_expiry_seconds"] = json!(agent_expiry_seconds);
+        details["agent_labels"] = json!(defaults.labels);
+        details["agent_expiry_seconds"] = json!(agent_expiry_seconds);
     }
-    let entry = caller.entry("token.create", "token").with(None, Some(told));
+    let entry = caller.entry("token.create", "token").with(None, Some(details));
     let new = NewCredential { label, hash, created_at, expires_at };
     let credential = context.store.create_credential_with(new, defaults, entry).await?;
     context.credentials.add(hash, &credential);
@@ -89,16 +90,17 @@ pub(super) async fn create(
     Ok((StatusCode::CREATED, Json(created)))
 }
 
-/// The labels of a new token, with those that put its agents in the caller's scope.
-async fn within(context: &Context, caller: &Caller, mut labels: Labels) -> Result<Labels, ApiError> {
+/// Returns a new token's labels, adding those that put its agents in the caller's scope.
+async fn scoped_labels(context: &Context, caller: &Caller, mut labels: Labels) -> Result<Labels, ApiError> {
     let Some(scope) = caller.scope() else { return Ok(labels) };
     if let Some(only) = scope.agents.first().filter(|_| scope.agents.len() == 1) {
         labels = only.labels().clone().into_iter().chain(labels).collect();
     }
     let own = scope.agents.iter().find(|set| set.matches(&labels));
-    let own =
-        own.ok_or_else(|| crate::configs::routes::scope::outside(scope, "the token must give its agents"))?;
-    context.configs.fences(scope).await?.check(own.labels(), &labels)?;
+    let own = own.ok_or_else(|| {
+        crate::configs::routes::scope::outside_scope(scope, "the token must give its agents")
+    })?;
+    context.configs.label_constraints(scope).await?.check(own.labels(), &labels)?;
     Ok(labels)
 }
 

@@ -1,5 +1,5 @@
-//! The application behind the OpAMP server: who may connect, who may stay, what changed. Nothing here waits for
-//! the store except the enrolment of an instance_uid that has no live session.
+//! The OpAMP server's `Handler`: authentication, admission and report processing. Nothing here waits for the store,
+//! except enrolling an instance_uid that has no live session.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use server_base::http::client_address::TrustedProxies;
 use store::{AgentWrite, EnrolOutcome, Enrolment, Mark, SessionStart, Store, StoreError};
 
 use super::Origin;
-use super::outgoing::Outgoing;
+use super::outgoing::WriteQueue;
 use super::scrub;
 use super::state::AgentState;
-use super::watched::Watched;
+use super::watched::MessageCaptures;
 use crate::components::Components;
 use crate::configs::Configs;
 use crate::custom_messages::{self, CustomMessages};
@@ -35,15 +35,15 @@ use crate::metrics::Counters;
 use crate::peers::{Notice, Peers, Uid};
 use crate::trust::Trust;
 
-/// When to come back while the store does not take writes (THROTTLE-3; THROTTLE-10 recommends no less).
+/// Retry delay while the store is not accepting writes (THROTTLE-3; THROTTLE-10 recommends no less).
 const RETRY_STORE: Duration = Duration::from_secs(30);
-/// When to come back while there is no room for another agent: an operator must act first.
+/// Retry delay while the agent limit is reached, which requires operator action.
 const RETRY_FULL: Duration = Duration::from_secs(300);
 
 /// A live agent of this server.
 pub(crate) type LiveAgent = Agent<Endpoint>;
 
-/// Who a connection is: the credential that it showed, and where it came from.
+/// A connection's identity: the credential that it presented and its origin.
 #[derive(Debug, Clone)]
 pub(crate) struct Admission {
     pub(crate) credential: Arc<Entry>,
@@ -53,30 +53,29 @@ pub(crate) struct Admission {
 }
 
 impl PartialEq for Admission {
-    /// The same credential: a polling agent may come from another address each time.
+    /// Compares only the credential, since a polling agent's address may change between requests.
     fn eq(&self, other: &Self) -> bool {
         self.credential.id == other.credential.id && self.presented == other.presented
     }
 }
 
-/// How many agents are known, and how many may be (S37).
+/// The number of enrolled agents and its limit (S37).
 #[derive(Debug)]
-pub(crate) struct Census {
+pub(crate) struct AgentQuota {
     known: AtomicU64,
     max: Option<u64>,
 }
 
-impl Census {
-    /// So many are known.
+impl AgentQuota {
     pub(crate) const fn new(known: u64, max: Option<u64>) -> Self {
         Self { known: AtomicU64::new(known), max }
     }
 
-    /// Takes a place for a new agent, if there is one.
-    fn enter(&self) -> bool {
+    /// Reserves a slot for a new agent. Returns `false` at the limit.
+    fn try_acquire(&self) -> bool {
         let max = self.max.unwrap_or(u64::MAX);
-        let enter = |known| (known < max).then_some(known + 1);
-        self.known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, enter).is_ok()
+        let increment = |known| (known < max).then_some(known + 1);
+        self.known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).is_ok()
     }
 
     /// Whether there is a limit.
@@ -84,36 +83,36 @@ impl Census {
         self.max.is_some()
     }
 
-    /// Takes the stored count, which includes what other servers enrolled.
+    /// Sets the count from the store, which includes agents that other servers enrolled.
     pub(crate) fn set(&self, known: u64) {
         self.known.store(known, Ordering::Relaxed);
     }
 
-    /// Agents were forgotten, or turned out to be known already.
-    pub(crate) fn leave(&self, count: u64) {
-        let leave = |known: u64| Some(known.saturating_sub(count));
-        let _ = self.known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, leave);
+    /// Releases the slots of agents that were removed or were already enrolled.
+    pub(crate) fn release(&self, count: u64) {
+        let decrement = |known: u64| Some(known.saturating_sub(count));
+        let _ = self.known.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement);
     }
 }
 
-/// What the endpoint works with.
+/// The OpAMP handler and its dependencies.
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     pub(crate) store: Store,
     pub(crate) credentials: Arc<Credentials>,
-    pub(crate) outgoing: Arc<Outgoing>,
+    pub(crate) write_queue: Arc<WriteQueue>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) configs: Arc<Configs>,
-    pub(crate) census: Arc<Census>,
+    pub(crate) quota: Arc<AgentQuota>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) proxies: TrustedProxies,
     pub(crate) epoch: ServerEpoch,
     pub(crate) sessions: AtomicU64,
-    pub(crate) watched: Watched,
+    pub(crate) captures: MessageCaptures,
     pub(crate) trust: Trust,
     pub(crate) components: Components,
     pub(crate) custom_messages: CustomMessages,
-    pub(crate) restart_begun: tokio::sync::Notify,
+    pub(crate) restart_started: tokio::sync::Notify,
     pub(crate) peers: Arc<Peers>,
     pub(crate) cursor: crate::cluster::invalidation::Cursor,
 }
@@ -147,12 +146,12 @@ impl Handler for Endpoint {
     }
 
     async fn admit(&self, agent: &Arc<LiveAgent>, first: &StatusReport<'_>) -> Result<(), Rejection> {
-        if self.outgoing.is_failing() {
+        if self.write_queue.is_failing() {
             return Err(unavailable(RETRY_STORE));
         }
         let now = clock::now();
         let session = self.sessions.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut write = self.write_of(agent, session, now);
+        let mut write = self.empty_write(agent, session, now);
         write.session = Some(session_start(agent, now));
         add_report(&mut write, agent, first, &self.configs.plan().secrets.scrubber);
         let outcome = self.enrol(agent, write, now).await?;
@@ -171,7 +170,7 @@ impl Handler for Endpoint {
     fn reported(&self, agent: &Arc<LiveAgent>, report: &StatusReport<'_>) {
         let state = agent.data();
         if report.is_first() && agent.principal().credential.is_revoked() {
-            // Revoked while it was being admitted: whoever ended the others could not see it yet.
+            // Revoked during admission, when the revocation could not see this session yet.
             agent.close(CloseReason::Policy);
         }
         self.configs.reported(agent, report);
@@ -181,8 +180,8 @@ impl Handler for Endpoint {
         if report.is_first() && state.was_enrolled() {
             return;
         }
-        let make = || self.write_of(agent, state.session(), clock::now());
-        self.outgoing.push(agent, make, |write| {
+        let new_write = || self.empty_write(agent, state.session(), clock::now());
+        self.write_queue.push(agent, new_write, |write| {
             if report.is_first() {
                 write.session = Some(session_start(agent, state.since()));
             }
@@ -203,7 +202,7 @@ impl Handler for Endpoint {
         agent: &Arc<LiveAgent>,
         request: wire::OpAmpConnectionSettingsRequest,
     ) -> Result<(), String> {
-        self.trust.requested(agent, request)
+        self.trust.handle_csr(agent, request)
     }
 
     fn renamed(&self, admission: &Admission, old: InstanceUid, new: InstanceUid) {
@@ -223,17 +222,17 @@ impl Handler for Endpoint {
         }
         let is_orderly = matches!(why, Disconnect::Goodbye | Disconnect::Renamed(_));
         let now = clock::now();
-        let heard = clock::of_system(agent.last_heard());
-        let make = || self.write_of(agent, agent.data().session(), heard);
-        self.outgoing.push(agent, make, |write| {
-            write.last_seen = heard;
+        let last_seen = clock::from_system_time(agent.last_heard());
+        let new_write = || self.empty_write(agent, agent.data().session(), last_seen);
+        self.write_queue.push(agent, new_write, |write| {
+            write.last_seen = last_seen;
             write.mark = Some(if is_orderly { Mark::Departed(now) } else { Mark::Disconnected(now) });
         });
     }
 
     fn passed(&self, agent: &Arc<LiveAgent>, direction: Direction, message: &[u8]) {
-        if self.watched.anybody() {
-            self.watched.passed(agent.instance_uid(), clock::now(), direction, message);
+        if self.captures.is_active() {
+            self.captures.record(agent.instance_uid(), clock::now(), direction, message);
         }
     }
 
@@ -242,30 +241,30 @@ impl Handler for Endpoint {
     }
 
     fn overload(&self) -> Option<Overload> {
-        self.outgoing.is_over().then_some(Overload { retry_after: Some(RETRY_STORE) })
+        self.write_queue.is_over_limit().then_some(Overload { retry_after: Some(RETRY_STORE) })
     }
 }
 
 impl Endpoint {
-    /// The change of an agent's session, empty so far.
-    fn write_of(&self, agent: &Arc<LiveAgent>, session: u64, now: UnixMillis) -> AgentWrite {
+    /// Creates an empty write for an agent's session.
+    fn empty_write(&self, agent: &Arc<LiveAgent>, session: u64, now: UnixMillis) -> AgentWrite {
         AgentWrite::new(agent.instance_uid(), SessionEpoch { server: self.epoch, session }, now)
     }
 
-    /// Notes a turn in an agent's session.
+    /// Records a change in an agent's connection state.
     pub(crate) fn mark(&self, agent: &Arc<LiveAgent>, mark: Mark) {
-        let heard = clock::of_system(agent.last_heard());
-        let make = || self.write_of(agent, agent.data().session(), heard);
-        self.outgoing.push(agent, make, |write| {
-            write.last_seen = heard;
-            // Once it is gone, it is gone.
+        let last_seen = clock::from_system_time(agent.last_heard());
+        let new_write = || self.empty_write(agent, agent.data().session(), last_seen);
+        self.write_queue.push(agent, new_write, |write| {
+            write.last_seen = last_seen;
+            // A disconnect is final for the session.
             if !matches!(write.mark, Some(Mark::Disconnected(_) | Mark::Departed(_))) {
                 write.mark = Some(mark);
             }
         });
     }
 
-    /// Asks the store whether the agent may stay, and makes its row if it is new.
+    /// Checks with the store that the agent may be admitted, and creates its row if it is new.
     async fn enrol(
         &self,
         agent: &Arc<LiveAgent>,
@@ -273,19 +272,19 @@ impl Endpoint {
         now: UnixMillis,
     ) -> Result<EnrolOutcome, Rejection> {
         let uid = agent.instance_uid();
-        let counted = self.census.enter();
+        let counted = self.quota.try_acquire();
         if !counted && !self.is_known(agent).await? {
             tracing::warn!(agent = %uid, "agent {uid} rejected: the --max-agents limit is reached");
             return Err(unavailable(RETRY_FULL));
         }
         let credential = agent.principal().credential.id;
-        let begun = Instant::now();
+        let started = Instant::now();
         let outcome = self.trust.admit(agent, Enrolment { credential, now, first }).await;
         if let Ok(Ok(outcome)) = outcome {
-            self.counters.enrolled(outcome, begun.elapsed());
+            self.counters.record_enrolment(outcome, started.elapsed());
         }
         if counted && !matches!(outcome, Ok(Ok(EnrolOutcome::Enrolled))) {
-            self.census.leave(1);
+            self.quota.release(1);
         }
         match outcome.map_err(|error| self.store_failed(error))? {
             Err(Denied::QueueFull) => Err(unavailable(RETRY_FULL)),
@@ -312,7 +311,7 @@ impl Endpoint {
     }
 
     fn store_failed(&self, error: StoreError) -> Rejection {
-        if !self.outgoing.is_failing() {
+        if !self.write_queue.is_failing() {
             tracing::error!(error = &error as &dyn std::error::Error, "cannot enrol an agent");
         }
         unavailable(RETRY_STORE)
@@ -340,7 +339,7 @@ fn session_start(agent: &Arc<LiveAgent>, since: UnixMillis) -> SessionStart {
     SessionStart { transport, peer_address, since }
 }
 
-/// The model's word for a transport.
+/// Converts a transport to the model's type.
 pub(crate) const fn transport_of(transport: opamp_server::Transport) -> Transport {
     match transport {
         opamp_server::Transport::WebSocket => Transport::WebSocket,

@@ -12,7 +12,7 @@ use crate::OPAMP_PATH;
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
-/// What an agent's request said. It only ever affects offers to that agent, so it need not be trusted.
+/// Details from an agent's request. They affect only offers to that agent, so they need not be trusted.
 pub(crate) struct Origin {
     host: Box<str>,
     /// Whether a proxy received the request over TLS.

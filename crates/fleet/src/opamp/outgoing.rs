@@ -1,5 +1,5 @@
-//! What agents reported and the store does not have yet: a list of agents, each with its change. An agent that
-//! changes ten times in a second is written once. Bounded in bytes: beyond the bound agents are asked to wait.
+//! Queue of agent reports that are not yet stored, with one merged write per agent. An agent that changes ten times in
+//! a second is written once. The queue is bounded in bytes. When it is full, agents are told to retry later.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,40 +13,40 @@ use tokio::sync::{Notify, watch};
 
 use super::endpoint::LiveAgent;
 
-/// So many changed agents are written before the second is over.
+/// Number of changed agents that triggers an early flush.
 pub(crate) const FULL_BATCH: usize = 5_000;
-/// Reported bytes that may wait for the store.
+/// Maximum size of the queued writes.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 
-/// The changes that wait.
+/// Agents with pending writes.
 #[derive(Debug, Default)]
-pub(crate) struct Outgoing {
+pub(crate) struct WriteQueue {
     changed: Mutex<Vec<Arc<LiveAgent>>>,
     bytes: AtomicUsize,
     failing: AtomicBool,
-    /// Since when the oldest change waits, in milliseconds since 1970; 0: none does.
+    /// When the oldest pending write was queued, in Unix milliseconds, or 0 if there is none.
     waiting_since: AtomicI64,
     full: Notify,
-    /// How often everything that was drained was written.
-    turns: watch::Sender<u64>,
+    /// Number of completed flushes.
+    flushes: watch::Sender<u64>,
 }
 
-impl Outgoing {
-    /// Adds to the change of an agent.
+impl WriteQueue {
+    /// Updates an agent's pending write, creating it with `create` if there is none.
     pub(crate) fn push(
         &self,
         agent: &Arc<LiveAgent>,
-        make: impl FnOnce() -> AgentWrite,
+        create: impl FnOnce() -> AgentWrite,
         add: impl FnOnce(&mut AgentWrite),
     ) {
         let mut pending = agent.data().pending();
         let is_new = pending.is_none();
-        let write = Arc::make_mut(pending.get_or_insert_with(|| Arc::new(make())));
+        let write = Arc::make_mut(pending.get_or_insert_with(|| Arc::new(create())));
         let before = if is_new { 0 } else { weight(write) };
         add(write);
         let after = weight(write);
         drop(pending);
-        // A part that replaces a longer one makes the sum smaller.
+        // Replacing a part with a shorter one reduces the total.
         self.bytes.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
         if is_new {
             let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -67,35 +67,35 @@ impl Outgoing {
         }
     }
 
-    /// Takes everything that waits.
+    /// Takes all pending writes.
     pub(crate) fn drain(&self) -> Vec<Arc<AgentWrite>> {
         let changed = std::mem::take(&mut *self.changed.lock().unwrap_or_else(PoisonError::into_inner));
         changed.iter().filter_map(|agent| agent.data().pending().take()).collect()
     }
 
-    /// Everything that was drained is written: only what came meanwhile waits.
+    /// Marks all drained writes as stored. Only those queued since remain pending.
     pub(crate) fn caught_up(&self) {
         let changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
         let since = if changed.is_empty() { 0 } else { clock::now().0 };
         self.waiting_since.store(since, Ordering::Relaxed);
         drop(changed);
-        self.turns.send_modify(|turns| *turns += 1);
+        self.flushes.send_modify(|flushes| *flushes += 1);
     }
 
-    /// Resolves when everything that waits now is written. A turn that is under way may have begun too early, the one
-    /// after it has not. Waits for as long as the store fails.
+    /// Resolves once all currently pending writes are stored. Waits for two flushes, since one in progress may have
+    /// started too early. Keeps waiting while the store is failing.
     pub(crate) async fn flush(&self) {
-        let mut turns = self.turns.subscribe();
-        let goal = *turns.borrow() + 2;
-        while *turns.borrow_and_update() < goal {
+        let mut flushes = self.flushes.subscribe();
+        let goal = *flushes.borrow() + 2;
+        while *flushes.borrow_and_update() < goal {
             self.full.notify_one();
-            if turns.changed().await.is_err() {
+            if flushes.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    /// How long the oldest change has been waiting.
+    /// Returns the age of the oldest pending write.
     pub(crate) fn waiting_for(&self, now: UnixMillis) -> Duration {
         match self.waiting_since.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
@@ -103,50 +103,50 @@ impl Outgoing {
         }
     }
 
-    /// How much waits, in bytes.
+    /// Returns the size of the pending writes in bytes.
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// These were written, or are not wanted any more.
+    /// Releases the bytes of writes that were stored or discarded.
     pub(crate) fn done<'w>(&self, writes: impl Iterator<Item = &'w AgentWrite>) {
         let bytes: usize = writes.map(weight).sum();
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Two changes became one.
+    /// Adjusts the byte count after two writes were merged.
     pub(crate) fn replaced(&self, before: &[AgentWrite], after: &AgentWrite) {
         let before: usize = before.iter().map(weight).sum();
         self.bytes.fetch_sub(before.saturating_sub(weight(after)), Ordering::Relaxed);
     }
 
-    /// Resolves when a full batch waits.
+    /// Resolves when a full batch is pending.
     pub(crate) async fn full(&self) {
         self.full.notified().await;
     }
 
-    /// Whether no more can be taken.
-    pub(crate) fn is_over(&self) -> bool {
+    /// Whether the byte limit is exceeded.
+    pub(crate) fn is_over_limit(&self) -> bool {
         self.bytes.load(Ordering::Relaxed) > MAX_BYTES
     }
 
-    /// Notes whether the store takes writes.
+    /// Records whether the store is rejecting writes.
     pub(crate) fn set_failing(&self, failing: bool) {
         self.failing.store(failing, Ordering::Relaxed);
     }
 
-    /// Whether the store does not take writes at the moment.
+    /// Whether the store is currently rejecting writes.
     pub(crate) fn is_failing(&self) -> bool {
         self.failing.load(Ordering::Relaxed)
     }
 }
 
-/// What a change weighs in memory.
+/// Returns a write's size in memory.
 fn weight(write: &AgentWrite) -> usize {
     size_of::<AgentWrite>() + write.parts.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()
 }
 
-/// Adds a later change of the same session to an earlier one.
+/// Merges a later write of the same session into an earlier one.
 pub(crate) fn merge(earlier: &mut AgentWrite, later: AgentWrite) {
     let AgentWrite { uid: _, epoch, last_seen, sequence_num, capabilities, session, mark, parts } = later;
     earlier.epoch = epoch;
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn s2_a_later_change_replaces_what_it_names_and_leaves_the_rest() {
+    fn s2_merge_overwrites_only_the_fields_that_are_set() {
         let mut earlier = write(5);
         earlier.capabilities = Some(AgentCapabilities::from_bits(1));
         earlier.parts = earlier.parts.with(Part::Health, "old").with(Part::Description, "kept");
@@ -197,30 +197,30 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_session_outlasts_what_is_merged_into_it_and_a_new_beginning_takes_it_away() {
-        let mut gone = write(5);
-        gone.mark = Some(Mark::Disconnected(UnixMillis(6)));
-        merge(&mut gone, write(5));
-        assert_eq!(gone.mark, Some(Mark::Disconnected(UnixMillis(6))));
-        let mut back = write(9);
+    fn merge_keeps_a_disconnect_until_a_new_session_starts() {
+        let mut ended = write(5);
+        ended.mark = Some(Mark::Disconnected(UnixMillis(6)));
+        merge(&mut ended, write(5));
+        assert_eq!(ended.mark, Some(Mark::Disconnected(UnixMillis(6))));
+        let mut reconnect = write(9);
         let start =
             SessionStart { transport: Transport::Http, peer_address: String::new(), since: UnixMillis(9) };
-        back.session = Some(start.clone());
-        merge(&mut gone, back);
-        assert_eq!((gone.mark, gone.session), (None, Some(start)));
+        reconnect.session = Some(start.clone());
+        merge(&mut ended, reconnect);
+        assert_eq!((ended.mark, ended.session), (None, Some(start)));
     }
 
     #[test]
-    fn what_was_counted_on_its_way_in_is_counted_off_when_two_changes_become_one() {
-        let outgoing = Outgoing::default();
+    fn merging_writes_keeps_the_byte_count_balanced() {
+        let queue = WriteQueue::default();
         let (mut first, mut second) = (write(1), write(2));
         first.parts = first.parts.with(Part::Health, vec![0; 100]);
         second.parts = second.parts.with(Part::Health, vec![0; 10]);
-        outgoing.bytes.store(weight(&first) + weight(&second), Ordering::Relaxed);
+        queue.bytes.store(weight(&first) + weight(&second), Ordering::Relaxed);
         let before = [first.clone(), second.clone()];
         merge(&mut first, second);
-        outgoing.replaced(&before, &first);
-        outgoing.done([first].iter());
-        assert_eq!(outgoing.bytes.load(Ordering::Relaxed), 0);
+        queue.replaced(&before, &first);
+        queue.done([first].iter());
+        assert_eq!(queue.bytes.load(Ordering::Relaxed), 0);
     }
 }

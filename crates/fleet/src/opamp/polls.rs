@@ -17,10 +17,10 @@ use tower::ServiceExt;
 use super::Endpoint;
 use crate::peers::route;
 
-/// The address and certificate that the first server saw.
+/// Headers that carry the peer address and certificate seen by the forwarding server.
 const ADDRESS: &str = "muster-peer-address";
 const CERTIFICATE: &str = "muster-peer-certificate";
-/// Seconds: a little more than it takes to evict a dead server.
+/// In seconds. Slightly longer than it takes to evict a dead server.
 const RETRY_AFTER: u32 = 10;
 
 /// Marks a poll that is answered here even if this server's view names another owner.

@@ -34,8 +34,8 @@ fn encoded<M: Scrub + Message + Default + Clone + PartialEq>(
     (scrubbed != original).then(|| scrubbed.encode_to_vec().into())
 }
 
-/// The drift of a stored effective configuration. Both sides are scrubbed alike, since ordinary text in a revision may
-/// happen to equal a secret.
+/// Computes the drift of a stored effective configuration. Both sides are scrubbed the same way, since ordinary text in
+/// a revision may happen to equal a secret.
 pub(crate) fn drift(scrubber: &Scrubber, offered: &ConfigFiles, effective: Bytes) -> Option<Vec<Drift>> {
     let mut effective = wire::EffectiveConfig::decode(effective).ok()?.config_map?;
     effective.scrub(scrubber);
@@ -44,9 +44,9 @@ pub(crate) fn drift(scrubber: &Scrubber, offered: &ConfigFiles, effective: Bytes
     agent_config::drift(&ConfigFiles::try_new(offered.iter().map(scrub)).ok()?, &effective)
 }
 
-/// Something on the wire that may contain secret values.
+/// A wire type that may contain secret values.
 pub(crate) trait Scrub {
-    /// Replaces them.
+    /// Replaces the secret values.
     fn scrub(&mut self, scrubber: &Scrubber);
 }
 

@@ -1,5 +1,5 @@
-//! What is kept with each live agent beside its session: which session it is, what is not written yet, its rhythm, and
-//! what it is to run. Small, since there is one for each of a hundred thousand agents.
+//! Per-agent state kept beside the OpAMP session: session number, pending write, poll cadence and desired
+//! configuration. Kept small, since a server may hold 100,000 agents.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,9 +14,9 @@ use opamp_proto::wire::{ComponentHealth, Message as _};
 use store::AgentWrite;
 
 use super::OfferedCredential;
-use crate::configs::{Offers, Placed};
+use crate::configs::{ConfigTracker, Offers};
 
-/// Kept with each live agent.
+/// Application state of a live agent.
 #[derive(Debug, Default)]
 pub(crate) struct AgentState {
     /// The number of the session on this server; 0 before the agent was admitted.
@@ -25,20 +25,20 @@ pub(crate) struct AgentState {
     /// Whether the first report was written with the enrolment.
     enrolled: AtomicBool,
     silent: AtomicBool,
-    /// 0: never said; 1: ill; 2: well.
+    /// 0: not reported; 1: unhealthy; 2: healthy.
     health: AtomicU8,
-    /// Whether its health is that of our supervisor with nothing to run.
+    /// Whether its health shows a Muster supervisor with nothing to run.
     idle: AtomicBool,
     /// The start time in its health report; 0 for none.
     started: AtomicU64,
     has_components: AtomicBool,
     unhealthy_components: AtomicU64,
-    /// Whether it has our supervisor's custom capabilities.
+    /// Whether it has the custom capabilities of Muster's supervisor.
     pub(crate) validates: AtomicBool,
     pub(crate) relays_metrics: AtomicBool,
     pending: Mutex<Option<Arc<AgentWrite>>>,
-    rhythm: Mutex<Rhythm>,
-    placed: Mutex<Option<Box<Placed>>>,
+    cadence: Mutex<PollCadence>,
+    config_tracker: Mutex<Option<Box<ConfigTracker>>>,
     offers: Mutex<Option<Box<Offers>>>,
     unapproved: AtomicBool,
     /// The generation of trust changes that its admission saw.
@@ -50,24 +50,23 @@ pub(crate) struct AgentState {
 /// The last error of the upstream supervisor when it is stopped.
 const SUPERVISOR_STOPPED: &str = "Supervisor is shutdown";
 
-/// When a polling agent comes.
+/// The polling cadence of an HTTP agent.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Rhythm {
-    /// When it was heard last, as far as the silence task looked.
-    pub(crate) heard: UnixMillis,
-    /// The gap that it keeps.
+pub(crate) struct PollCadence {
+    /// Time of its last message, as of the last silence check.
+    pub(crate) last_seen: UnixMillis,
+    /// Its usual poll interval.
     pub(crate) gap: PollGap,
 }
 
 impl AgentState {
-    /// The agent was admitted as this session; `enrolled`: its first report is written already.
+    /// Records the agent's admission. `enrolled` means that its first report is already stored.
     pub(crate) fn admit(&self, session: u64, since: UnixMillis, enrolled: bool) {
         self.since.store(since.0, Ordering::Relaxed);
         self.enrolled.store(enrolled, Ordering::Relaxed);
         self.session.store(session, Ordering::Release);
     }
 
-    /// The number of the session.
     pub(crate) fn session(&self) -> u64 {
         self.session.load(Ordering::Acquire)
     }
@@ -87,12 +86,12 @@ impl AgentState {
         self.silent.load(Ordering::Relaxed)
     }
 
-    /// Notes whether it is overdue; whether that is news.
+    /// Sets whether it is overdue. Returns whether the value changed.
     pub(crate) fn set_silent(&self, silent: bool) -> bool {
         self.silent.swap(silent, Ordering::Relaxed) != silent
     }
 
-    /// Whether it said last that it is well.
+    /// Whether it last reported itself healthy.
     pub(crate) fn health(&self) -> Option<bool> {
         match self.health.load(Ordering::Relaxed) {
             0 => None,
@@ -115,8 +114,8 @@ impl AgentState {
         self.has_components.load(Ordering::Relaxed).then(|| self.unhealthy_components.load(Ordering::Relaxed))
     }
 
-    /// Notes what an encoded ComponentHealth says. A Collector and the upstream supervisor report themselves unhealthy
-    /// on their way to an orderly goodbye, which is no lost health; after a crash, the supervisor reports the cause.
+    /// Records an encoded ComponentHealth. A Collector and the upstream supervisor report themselves unhealthy during a
+    /// graceful shutdown, which does not count as lost health. After a crash, the supervisor reports the cause.
     pub(crate) fn set_health(&self, encoded: &[u8]) {
         let Ok(health) = HealthOutline::decode(encoded) else {
             return self.health.store(0, Ordering::Relaxed);
@@ -141,12 +140,12 @@ impl AgentState {
         self.has_components.store(components.is_some(), Ordering::Relaxed);
     }
 
-    /// What it is to run, and how far it is.
-    pub(crate) fn placed(&self) -> MutexGuard<'_, Option<Box<Placed>>> {
-        self.placed.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks its desired configuration and status.
+    pub(crate) fn config_tracker(&self) -> MutexGuard<'_, Option<Box<ConfigTracker>>> {
+        self.config_tracker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Its packages and connection settings. Lock this before [`Self::placed`] and the session.
+    /// Locks its packages and connection settings. Lock this before `config_tracker` and the session.
     pub(crate) fn offers(&self) -> MutexGuard<'_, Option<Box<Offers>>> {
         server_base::lock(&self.offers)
     }
@@ -169,7 +168,7 @@ impl AgentState {
         }
     }
 
-    /// Notes that an effective configuration is stored without its secrets.
+    /// Records that an effective configuration is stored without its secrets.
     pub(crate) fn set_scrubbed(&self, reported: &[u8], stored: &[u8]) {
         let digests = [reported, stored].map(|bytes| Kept::of(bytes, false));
         *self.scrubbed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(digests));
@@ -181,13 +180,12 @@ impl AgentState {
         reported.is(stored) || scrubbed.as_deref().is_some_and(|[from, to]| from == reported && to.is(stored))
     }
 
-    /// What is not written yet.
+    /// Locks its pending write.
     pub(crate) fn pending(&self) -> MutexGuard<'_, Option<Arc<AgentWrite>>> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Its rhythm.
-    pub(crate) fn rhythm(&self) -> MutexGuard<'_, Rhythm> {
-        self.rhythm.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn cadence(&self) -> MutexGuard<'_, PollCadence> {
+        self.cadence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

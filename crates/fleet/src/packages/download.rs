@@ -1,5 +1,5 @@
-//! Package downloads, on the OpAMP port. Each offer carries the credential for its file, which works while that version
-//! is assigned. An enrolment token does not: an agent may hold one without being approved or selected.
+//! Package downloads on the OpAMP port. Each offer carries a credential for its file, valid while that version is
+//! assigned. Enrolment tokens are not accepted, since an agent may hold one without being approved or selected.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::opamp::Endpoint;
 
 /// How long a download waits for this server to load an assignment that another server has already offered.
 const PLAN_LAG: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Serves downloads on the server's listeners.
 pub(crate) fn mount(server: &Server<Endpoint>, configs: Arc<Configs>, blobs: FileBlobs) {
@@ -53,7 +53,7 @@ async fn wait_for<T>(limit: Duration, find: impl Fn() -> Option<T>) -> Option<T>
     let deadline = Instant::now() + limit;
     loop {
         match find() {
-            None if Instant::now() < deadline => tokio::time::sleep(POLL).await,
+            None if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,
             found => return found,
         }
     }

@@ -47,7 +47,7 @@ async fn show(
     find(&context.configs.plan(), &name)
 }
 
-/// Uploads a version's file for one platform, of at most 4 GiB. For operators.
+/// Uploads a version's file for one platform, up to 4 GiB. Requires the operator role.
 #[utoipa::path(put, path = "/packages/{name}/versions/{version}", operation_id = "upload_package", tag = "packages",
     params(("name" = String, Path, description = "Package name."),
         ("version" = String, Path, description = "Package version."), PackageUpload),
@@ -63,7 +63,7 @@ async fn upload(
     caller.require(Role::Operator)?;
     let parameters = parameters.only(&["platform", "type", "signature", "sha256"])?;
     let name = config_name(name)?;
-    if !is_word(&version, 64) {
+    if !is_identifier(&version, 64) {
         let rule =
             "a version has 1 to 64 letters, digits, '.', '_', '+' and '-', and starts with a letter or digit";
         return Err(ApiError::parameter("version", rule));
@@ -71,7 +71,7 @@ async fn upload(
     let platform = parameters.parse("platform", "OS/ARCH such as linux/amd64, or any", |text| match text
         .split_once('/')
     {
-        Some((os, arch)) => (is_word(os, 32) && is_word(arch, 32))
+        Some((os, arch)) => (is_identifier(os, 32) && is_identifier(arch, 32))
             .then(|| platform(&os.to_ascii_lowercase(), &arch.to_ascii_lowercase())),
         None => (text == ANY_PLATFORM).then(|| text.to_owned()),
     })?;
@@ -105,7 +105,7 @@ async fn upload(
     find(&context.configs.plan(), &name)
 }
 
-/// Deletes a package that is not assigned, with all its versions. For operators.
+/// Deletes a package that is not assigned, with all its versions. Requires the operator role.
 #[utoipa::path(delete, path = "/packages/{name}", operation_id = "delete_package", tag = "packages",
     params(("name" = String, Path, description = "Package name.")),
     responses((status = NO_CONTENT, description = "Deleted.")))]
@@ -119,7 +119,7 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Deletes a version that is not assigned. For operators.
+/// Deletes a version that is not assigned. Requires the operator role.
 #[utoipa::path(delete, path = "/packages/{name}/versions/{version}", operation_id = "delete_package_version",
     tag = "packages", params(("name" = String, Path, description = "Package name."),
         ("version" = String, Path, description = "Package version.")),
@@ -135,7 +135,7 @@ async fn remove_version(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn is_word(text: &str, max: usize) -> bool {
+fn is_identifier(text: &str, max: usize) -> bool {
     text.len() <= max
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._+-".contains(&byte))

@@ -26,7 +26,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(create)).routes(routes!(show))
 }
 
-/// Sends a restart command to agents, all at once. For operators.
+/// Sends a restart command to all selected agents simultaneously. Requires the operator role.
 #[utoipa::path(post, path = "/restarts", operation_id = "restart_agents", tag = "agents", request_body = NewAgentRestart,
     responses((status = CREATED, description = "The restart. Poll it until it is done.", body = AgentRestart)))]
 async fn create(
@@ -68,8 +68,8 @@ async fn show(
     let mut rows = context.store.restart(number).await?;
     if caller.scope().is_some() {
         let labels = context.store.labels_of(rows.iter().map(|row| row.uid).collect()).await?;
-        let mut is_own = labels.iter().map(|(_, labels)| caller.sees_agent(labels));
-        rows.retain(|_| is_own.next() == Some(true));
+        let mut is_visible = labels.iter().map(|(_, labels)| caller.can_access_agent(labels));
+        rows.retain(|_| is_visible.next() == Some(true));
     }
     if rows.is_empty() {
         return Err(ApiError::not_found(format!("restart {id} not found")));

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use tokio::runtime::{Builder, Runtime};
 
-/// The heartbeats of fewer connections rarely share a period.
+/// With fewer connections, heartbeats rarely fall in the same period.
 const MIN_CONNECTIONS: u64 = 2_000;
-/// The longest delay of a message.
+/// Maximum added latency per message.
 const MAX_PERIOD: Duration = Duration::from_millis(20);
-/// A thread that has worked for this long has batches already, and a pause would only lower its throughput.
-const BUSY: Duration = Duration::from_millis(2);
+/// A thread that has run this long is already batching, so a pause would only lower its throughput.
+const BUSY_THRESHOLD: Duration = Duration::from_millis(2);
 
 thread_local! {
     static WOKEN: Cell<Instant> = Cell::new(Instant::now());
@@ -30,7 +30,7 @@ pub(super) fn runtime(connections: impl Fn() -> usize + Send + Sync + 'static) -
 }
 
 fn pause(connections: u64, worked: Duration) -> Option<Duration> {
-    (connections >= MIN_CONNECTIONS && worked < BUSY)
+    (connections >= MIN_CONNECTIONS && worked < BUSY_THRESHOLD)
         .then(|| Duration::from_micros(2 * connections).min(MAX_PERIOD))
 }
 
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_large_quiet_fleet_waits_and_never_for_long() {
+    fn pauses_only_for_large_idle_fleets_and_is_bounded() {
         let millis =
             |connections, worked| pause(connections, Duration::from_millis(worked)).map(|it| it.as_millis());
         assert_eq!([millis(1_999, 0), millis(15_000, 2)], [None; 2]);

@@ -14,7 +14,7 @@ const MAX_SERIES: usize = 256;
 /// Components with a longer ID are ignored.
 const MAX_ID: usize = 128;
 
-/// Signals, and their items as metric names call them.
+/// Signals, with the item names used in metric names.
 const SIGNALS: [(&str, &str); 4] = [
     ("traces", "spans"),
     ("metrics", "metric_points"),

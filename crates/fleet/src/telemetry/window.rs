@@ -11,10 +11,10 @@ use model::assignment::delivery::{Flow, MAX_SAMPLES, SIGNALS, Sample, bit};
 use super::otlp::{ACCEPTED, Counts, FAILED, QUEUED, REFUSED, Report, SENT, Series};
 use super::{RETENTION, Rates, total};
 
-/// Samples that end this close to the latest one are averaged. That covers a minute, the usual scrape interval.
-const AVERAGED: Duration = Duration::from_secs(55);
+/// Samples that end within this time of the latest are averaged. This covers a minute, the usual scrape interval.
+const AVERAGING_WINDOW: Duration = Duration::from_secs(55);
 /// An agent without a report for this long has no rate. Upstream's supervisor reports once a minute.
-const STALE: Duration = Duration::from_secs(75);
+const STALE_AFTER: Duration = Duration::from_secs(75);
 
 /// Bounded by [`MAX_SAMPLES`] and by the series of one report.
 #[derive(Debug, Clone, Default)]
@@ -71,7 +71,7 @@ impl Window {
         }
         for (series, counts) in self.increase.iter().filter(|(series, _)| series.0 == Area::Exporter) {
             let has_input = flow_of(&mut sample, series).is_some_and(|flow| flow.accepted > 0);
-            let bit_if = |holds: bool| if holds { bit(&[&series.1, series.2]) } else { 0 };
+            let bit_if = |condition: bool| if condition { bit(&[&series.1, series.2]) } else { 0 };
             sample.exporters.sending |= bit_if(counts[SENT] > 0);
             sample.exporters.stalled |= bit_if(counts[SENT] == 0 && counts[QUEUED] > 0);
             sample.exporters.losing |= bit_if(counts[FAILED] > counts[SENT]);
@@ -87,8 +87,8 @@ impl Window {
 
     /// The agent's recent rates, unless it has stopped reporting.
     pub(super) fn rates(&self, now: UnixMillis) -> Option<Rates> {
-        let latest = self.at().filter(|at| now.since(*at) < STALE)?;
-        let recent = self.samples.iter().rev().take_while(|it| latest.since(it.to) < AVERAGED);
+        let latest = self.at().filter(|at| now.since(*at) < STALE_AFTER)?;
+        let recent = self.samples.iter().rev().take_while(|it| latest.since(it.to) < AVERAGING_WINDOW);
         let seconds: f32 = recent.clone().map(|it| it.to.since(it.from).as_secs_f32()).sum();
         total(recent.map(|Sample { signals, .. }| {
             let [traces, metrics, logs, _] = signals.map(|flow| flow.sent as f32);
@@ -131,17 +131,17 @@ mod tests {
         for (start, time, sent, queued) in reports {
             window.record(report(start, time, sent, queued), UnixMillis(1_000_000 + time as i64 * 1000));
         }
-        let seen = |one: &Sample| {
+        let summarize = |one: &Sample| {
             (one.to.since(one.from).as_secs(), one.signals[2].sent, one.exporters.stalled != 0)
         };
-        let samples: Vec<_> = window.samples().iter().map(seen).collect();
+        let samples: Vec<_> = window.samples().iter().map(summarize).collect();
         assert_eq!(samples, [(10, 100, false), (10, 150, false), (10, 0, true), (4, 400, false)]);
         assert_eq!(window.throughput(Area::Exporter, "otlp", "logs").unwrap().sent, 100.0);
         assert_eq!(window.throughput(Area::Exporter, "otlp", "traces"), None);
     }
 
     #[test]
-    fn rates_average_a_burst_over_a_minute_and_end_with_the_reports() {
+    fn rates_are_averaged_over_a_minute_and_expire() {
         let mut window = Window::default();
         for time in (10..=150).step_by(10) {
             window.record(report(0, time, time / 60 * 600, 0), UnixMillis(time as i64 * 1000));

@@ -23,8 +23,8 @@ use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{Notice, Uid};
 use crate::revocation::{self, Destination, Finder};
 
-/// Agents per transaction.
-const CHUNK: usize = 500;
+/// Maximum number of agents per transaction.
+const CHUNK_SIZE: usize = 500;
 pub(super) const CSR_REJECTED: &str = "the CSR was rejected by an operator";
 
 /// A decision about agents.
@@ -43,11 +43,11 @@ struct Effect {
     refuses_csr: bool,
 }
 
-/// The destinations whose credentials each of the agents that are being revoked holds.
-type Held = HashMap<InstanceUid, BTreeSet<Destination>>;
+/// For each agent being revoked, the destinations whose credentials it holds.
+type HeldCredentials = HashMap<InstanceUid, BTreeSet<Destination>>;
 
 impl Decision {
-    fn apply(&self, record: &mut Record, held: &Held) -> (Effect, Vec<AuditEntry>) {
+    fn apply(&self, record: &mut Record, held: &HeldCredentials) -> (Effect, Vec<AuditEntry>) {
         let (mut next, csr) = (record.clone(), csr_fingerprint(record));
         let applies = (self.csr_fingerprint.is_none() || self.csr_fingerprint == csr)
             && next.decide(self.action, &self.entry.actor.name, self.entry.at);
@@ -59,7 +59,7 @@ impl Decision {
             (json!({ "state": record.approval, "csr": csr }), json!({ "state": next.approval }));
         *record = next;
         let uid = record.uid;
-        let mut entry = self.entry.about(format!("agent/{uid}")).with(Some(before), Some(after));
+        let mut entry = self.entry.with_object(format!("agent/{uid}")).with(Some(before), Some(after));
         if let Some(destinations) = held.get(&uid) {
             let (text, data) = (format!("Agent {uid} was revoked."), json!({ "agent": uid.to_string() }));
             entry = revocation::announce(entry, (EventKind::AgentRevoked, text, data), destinations);
@@ -80,8 +80,8 @@ pub(super) async fn decide(
 ) -> Result<TrustOutcome, StoreError> {
     let trust = &server.handler().trust;
     let (mut outcome, mut finder) = (TrustOutcome::default(), Finder::default());
-    for chunk in uids.chunks(CHUNK) {
-        let mut held = Held::new();
+    for chunk in uids.chunks(CHUNK_SIZE) {
+        let mut held = HeldCredentials::new();
         for uid in chunk.iter().filter(|_| decision.action == Action::Revoke && !decision.dry_run) {
             let revisions = trust.store.revisions_held_by(*uid).await?;
             held.insert(*uid, finder.find(&trust.store, revisions).await?);
@@ -110,7 +110,7 @@ pub(super) async fn decide(
     Ok(outcome)
 }
 
-/// A renamed agent may still be connected with the credential of one of these agents.
+/// Disconnects sessions that use these agents' credentials. A renamed agent may still be connected with one.
 pub(super) fn disconnect_holders(server: &Server<Endpoint>, owners: &HashSet<InstanceUid>) {
     server.agents().for_each(|agent| {
         if matches!(agent.principal().presented, Presented::Own { owner, .. } if owners.contains(&owner)) {
@@ -130,7 +130,8 @@ fn notify(server: &Server<Endpoint>, record: &Record, effect: Effect) {
     trust.queue.push(record.uid, clock::now(), None);
 }
 
-/// Until when a rejected agent's session, which was never approved, may stay to receive its CSR's refusal (CSR-17).
+/// Returns the time until which a rejected, never-approved agent may stay connected to receive its CSR's rejection
+/// (CSR-17).
 pub(super) fn refusal_deadline(agent: &LiveAgent, record: &Record) -> Option<UnixMillis> {
     let grace = Duration::from_secs(if agent.transport() == Transport::Http { 60 } else { 2 });
     (record.approval == Approval::Rejected).then(|| record.since.after(grace))

@@ -15,12 +15,12 @@ use zeroize::Zeroizing;
 
 use crate::opamp::OfferedCredential;
 
-/// What per-agent tokens begin with.
+/// Prefix of per-agent tokens.
 pub(super) const TOKEN_PREFIX: &str = "mag_";
 /// A CA is valid for ten years and is replaced after eight, so no certificate outlives it.
-const CA_SIGNS_FOR: Duration = Duration::from_secs(8 * 365 * 86_400);
+const CA_SIGNING_PERIOD: Duration = Duration::from_secs(8 * 365 * 86_400);
 
-/// Why nothing was issued.
+/// Error from issuing a credential.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum IssueError {
     #[error("a new client CA is needed")]
@@ -84,7 +84,8 @@ impl Issuer {
         let expires_at = now.after(lifetime);
         let (fingerprint, certificate, secret) = match kind {
             Kind::Certificate => {
-                let signer = self.signer.as_ref().filter(|(ca, _)| now.since(ca.created_at) < CA_SIGNS_FOR);
+                let signer =
+                    self.signer.as_ref().filter(|(ca, _)| now.since(ca.created_at) < CA_SIGNING_PERIOD);
                 let (ca, authority) = signer.ok_or(IssueError::NeedsCa)?;
                 let leaf = authority.issue(uid, csr_key.as_deref(), now, expires_at)?;
                 (TokenHash(leaf.sha256), Some((ca.id, leaf.pem)), leaf.private_key)
@@ -95,7 +96,8 @@ impl Issuer {
                 (TokenHash::of(&token), None, Some(token))
             }
         };
-        let sealed = secret.map(|secret| self.sealer.seal(&sealed_as(uid), secret.as_bytes())).transpose()?;
+        let sealed =
+            secret.map(|secret| self.sealer.seal(&seal_context(uid), secret.as_bytes())).transpose()?;
         let sealed = sealed.map(|sealed| sealed.ciphertext);
         Ok(Issued {
             serial: 0,
@@ -110,7 +112,8 @@ impl Issuer {
         })
     }
 
-    /// The newest credential. One that is in use is still needed: settings without it would tell the agent to drop it.
+    /// Returns the newest credential as an offer. One in use is still included, since settings without it would make
+    /// the agent drop it.
     pub(super) fn offer(
         &self,
         record: &Record,
@@ -119,7 +122,8 @@ impl Issuer {
     ) -> Option<OfferedCredential> {
         let used = record.presented(presented);
         let newest = record.credentials.last().filter(|one| !one.old && now < one.renew_at()).or(used)?;
-        let secret = newest.sealed.clone().map(|sealed| self.sealer.open_own(&sealed_as(record.uid), sealed));
+        let secret =
+            newest.sealed.clone().map(|sealed| self.sealer.open_own(&seal_context(record.uid), sealed));
         let secret = secret
             .transpose()
             .inspect_err(
@@ -144,6 +148,6 @@ impl Issuer {
     }
 }
 
-fn sealed_as(uid: InstanceUid) -> String {
+fn seal_context(uid: InstanceUid) -> String {
     format!("agent-credential/{uid}")
 }

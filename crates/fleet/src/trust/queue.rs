@@ -1,4 +1,4 @@
-//! The agents whose trust record needs another look, now or at a deadline.
+//! Queue of agents whose trust record must be rechecked, immediately or at a deadline.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Mutex;

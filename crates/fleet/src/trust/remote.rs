@@ -16,16 +16,16 @@ pub(crate) async fn reload_settings(server: &Server<Endpoint>) -> Result<(), Sto
     let trust = &server.handler().trust;
     let _changing = trust.changing.lock().await;
     let before = trust.settings.load_full();
-    let now = super::Settings::load(&trust.store, &trust.sealer).await?;
-    if before.policy != now.policy || !before.issuer.has_same_cas(&now.issuer) {
-        trust.install(now);
+    let current = super::Settings::load(&trust.store, &trust.sealer).await?;
+    if before.policy != current.policy || !before.issuer.has_same_cas(&current.issuer) {
+        trust.install(current);
         recheck_sessions(server);
     }
     Ok(())
 }
 
 /// Queues agents whose records changed, each with whether its CSR was refused. The task then enforces each record.
-pub(crate) fn decided(server: &Server<Endpoint>, agents: Vec<(InstanceUid, bool)>, revokes: bool) {
+pub(crate) fn apply_decision(server: &Server<Endpoint>, agents: Vec<(InstanceUid, bool)>, revokes: bool) {
     let trust = &server.handler().trust;
     trust.generation.fetch_add(1, Ordering::SeqCst);
     for (uid, refuses_csr) in &agents {

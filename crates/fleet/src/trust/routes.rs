@@ -23,7 +23,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(agents::decide))
 }
 
-/// Runs a change to its end even if the caller hangs up, so that a commit always reaches live sessions.
+/// Runs a change to completion even if the client disconnects, so that a commit always reaches live sessions.
 async fn detached<T, E>(change: impl Future<Output = Result<T, E>> + Send + 'static) -> Result<T, ApiError>
 where
     T: Send + 'static,

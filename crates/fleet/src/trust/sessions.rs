@@ -1,4 +1,4 @@
-//! Trust in the OpAMP handler: authentication, admission, CSRs, and keeping a live session in step with its record.
+//! Trust in the OpAMP handler: authentication, admission, CSRs, and keeping a live session in sync with its record.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ use crate::opamp::{Endpoint, LiveAgent};
 const MAX_RENAMES: usize = 4096;
 const RETRY_STORE: Duration = Duration::from_secs(30);
 /// Lets a CSR in the same message reach the queue, so that no key is generated for an agent that brings its own.
-const SETTLE: Duration = Duration::from_millis(50);
+const CSR_GRACE: Duration = Duration::from_millis(50);
 /// The generation of a session that has a record. It matches no real one, so the session is always checked.
 const HAS_RECORD: u64 = u64::MAX;
 
@@ -113,12 +113,12 @@ impl Trust {
                 || (!state.is_approved() && changed.contains(Part::Description))
         };
         if is_due {
-            self.queue.push(agent.instance_uid(), clock::now().after(SETTLE), None);
+            self.queue.push(agent.instance_uid(), clock::now().after(CSR_GRACE), None);
         }
     }
 
     /// Validates a CSR and queues it. The error is sent as BAD_REQUEST (CSR-17).
-    pub(crate) fn requested(
+    pub(crate) fn handle_csr(
         &self,
         agent: &LiveAgent,
         request: wire::OpAmpConnectionSettingsRequest,
@@ -136,7 +136,7 @@ impl Trust {
         Ok(())
     }
 
-    /// Lets the credential of `old` introduce `new` (CSR-24).
+    /// Allows the credential of `old` to authenticate `new` (CSR-24).
     pub(crate) fn allow_rename(&self, old: InstanceUid, new: InstanceUid) {
         let mut renames = lock(&self.renames);
         renames.truncate(MAX_RENAMES - 1);

@@ -21,27 +21,27 @@ use super::sessions::accepts_credentials;
 use super::{Settings, Trust, changes};
 use crate::opamp::{Endpoint, LiveAgent};
 
-const PERIOD: Duration = Duration::from_millis(100);
-const RETRY: Duration = Duration::from_secs(5);
-/// Agents per transaction. Signing runs on the store's writer thread.
-const BATCH: usize = 64;
-/// An agent that reports APPLYING may still revert to its old credential, for this long.
-const TRIAL: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Maximum number of agents per transaction. Signing runs on the store's writer thread.
+const BATCH_SIZE: usize = 64;
+/// How long an agent that reports APPLYING may still revert to its old credential.
+const TRIAL_PERIOD: Duration = Duration::from_secs(60);
 
 /// One queued agent.
 struct Job {
     agent: Arc<LiveAgent>,
     csr: Option<Request>,
-    /// Only if there are rules to match them against.
+    /// Loaded only if there are approval rules to match.
     attributes: Option<Attributes>,
 }
 
 pub(crate) async fn run(server: Server<Endpoint>) {
     let trust = &server.handler().trust;
-    let mut timer = every(PERIOD);
+    let mut timer = every(POLL_INTERVAL);
     loop {
         let now = clock::now();
-        let due: Vec<_> = std::iter::from_fn(|| trust.queue.pop(now)).take(BATCH).collect();
+        let due: Vec<_> = std::iter::from_fn(|| trust.queue.pop(now)).take(BATCH_SIZE).collect();
         if due.is_empty() {
             timer.tick().await;
         } else if let Err(error) = advance_all(&server, &due).await {
@@ -52,7 +52,7 @@ pub(crate) async fn run(server: Server<Endpoint>) {
             // Another server may have created the same CA first.
             let _ = super::remote::reload_settings(&server).await;
             due.into_iter().for_each(|(uid, csr)| trust.queue.push(uid, now, csr));
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -103,7 +103,7 @@ async fn advance_all(
                 if record.csr.is_some() {
                     agent.send_error("the server could not sign the CSR".to_owned());
                 }
-                Some(now.after(TRIAL))
+                Some(now.after(TRIAL_PERIOD))
             }
         };
         next.into_iter().for_each(|at| trust.queue.push(record.uid, at, None));
@@ -146,12 +146,12 @@ fn advance(
     Ok(())
 }
 
-/// Until when the agent counts as only trying the credential that it connected with.
+/// Returns the end of the agent's trial period for the credential that it connected with.
 fn trial_ends(agent: &LiveAgent, now: UnixMillis) -> Option<UnixMillis> {
     let status: wire::ConnectionSettingsStatus = part(agent, Part::ConnectionSettingsStatus)?;
     let applying = status.status == wire::ConnectionSettingsStatuses::Applying as i32;
     let has_own = matches!(agent.principal().presented, Presented::Own { .. });
-    Some(agent.data().since().after(TRIAL)).filter(|ends| has_own && applying && now < *ends)
+    Some(agent.data().since().after(TRIAL_PERIOD)).filter(|ends| has_own && applying && now < *ends)
 }
 
 async fn attributes(trust: &Trust, agent: &LiveAgent) -> Result<Option<Attributes>, StoreError> {

@@ -1,4 +1,4 @@
-//! The state's copy on disk: read back, and refused whenever anything about it is wrong.
+//! The state cache: round trips, and rejection of invalid files.
 
 use host_proto::Secret;
 use host_proto::desired::File;
@@ -24,16 +24,16 @@ fn state() -> DesiredState {
     state
 }
 
-fn world() -> (tempfile::TempDir, Cache) {
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Cache::new(folder.path().join("state.cache"), host("1"), [7; 32]);
+fn setup() -> (tempfile::TempDir, Cache) {
+    let dir = tempfile::tempdir().unwrap();
+    let cache = Cache::new(dir.path().join("state.cache"), host("1"), [7; 32]);
     cache.save(&state(), true, None).unwrap();
-    (folder, cache)
+    (dir, cache)
 }
 
 #[test]
-fn state_3_the_state_is_kept_encrypted_and_reads_back() {
-    let (_folder, cache) = world();
+fn state_is_stored_encrypted_and_reads_back() {
+    let (_dir, cache) = setup();
     let cached = cache.load().unwrap().unwrap();
     assert_eq!((cached.state, cached.adopting), (state(), true));
     assert!(cached.age < Duration::from_secs(60));
@@ -49,8 +49,8 @@ fn state_3_the_state_is_kept_encrypted_and_reads_back() {
 }
 
 #[test]
-fn state_7_what_runs_beside_a_state_that_is_adopted_is_kept_with_it() {
-    let (_folder, cache) = world();
+fn state_7_unclaimed_state_is_cached_during_adoption() {
+    let (_dir, cache) = setup();
     let before = DesiredState { generation: 9, ..state() };
     let now = DesiredState::empty("epoch-2", 1);
     cache.save(&now, true, Some(&before)).unwrap();
@@ -60,43 +60,45 @@ fn state_7_what_runs_beside_a_state_that_is_adopted_is_kept_with_it() {
     assert_eq!(cache.load().unwrap().unwrap().unclaimed, None);
 }
 
-/// Loads it with a fault, and expects it to be set aside.
-fn set_aside(cache: &Cache) -> Unusable {
-    let Err(CacheError::SetAside { why, aside, .. }) = cache.load() else { panic!("it was not set aside") };
+/// Loads an invalid cache and asserts that it is quarantined.
+fn assert_quarantined(cache: &Cache) -> InvalidCache {
+    let Err(CacheError::Quarantined { why, aside, .. }) = cache.load() else {
+        panic!("it was not set aside")
+    };
     assert!(aside.exists() && !cache.path.exists());
     assert_eq!(cache.load().unwrap(), None, "nothing is left to apply");
     why
 }
 
 #[test]
-fn state_12_a_cut_or_changed_cache_is_set_aside_wherever_the_fault_is() {
-    let (_folder, cache) = world();
+fn state_12_any_truncation_or_bit_flip_is_quarantined() {
+    let (_dir, cache) = setup();
     let good = std::fs::read(&cache.path).unwrap();
     for length in 0..good.len() {
         std::fs::write(&cache.path, &good[..length]).unwrap();
-        assert!(matches!(set_aside(&cache), Unusable::Damaged(_)), "cut to {length}");
+        assert!(matches!(assert_quarantined(&cache), InvalidCache::Corrupt(_)), "cut to {length}");
     }
     for at in 0..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 1;
         std::fs::write(&cache.path, &bad).unwrap();
-        set_aside(&cache);
+        assert_quarantined(&cache);
     }
 }
 
 #[test]
-fn state_12_the_cache_of_another_host_or_key_or_of_a_later_version_is_set_aside() {
-    let (folder, cache) = world();
+fn state_12_cache_of_another_host_key_or_newer_format_is_quarantined() {
+    let (dir, cache) = setup();
     let other = Cache::new(&cache.path, host("2"), [7; 32]);
-    assert_eq!(set_aside(&other), Unusable::Foreign("hst_1".to_owned()));
+    assert_eq!(assert_quarantined(&other), InvalidCache::Foreign("hst_1".to_owned()));
     cache.save(&state(), true, None).unwrap();
     let other = Cache::new(&cache.path, host("1"), [8; 32]);
-    assert_eq!(set_aside(&other), Unusable::OtherKey);
+    assert_eq!(assert_quarantined(&other), InvalidCache::OtherKey);
     let header = r#"{"format":9,"host_id":"hst_1","key_id":"","epoch":"","generation":0,"adopting":false,"saved_at_s":0}"#;
-    let mut later = MAGIC.to_vec();
-    later.extend(u32::try_from(header.len()).unwrap().to_be_bytes());
-    later.extend(header.as_bytes());
-    std::fs::write(&cache.path, later).unwrap();
-    assert_eq!(set_aside(&cache), Unusable::Format(9));
-    assert!(folder.path().join("state.cache.bad").exists());
+    let mut newer_format = MAGIC.to_vec();
+    newer_format.extend(u32::try_from(header.len()).unwrap().to_be_bytes());
+    newer_format.extend(header.as_bytes());
+    std::fs::write(&cache.path, newer_format).unwrap();
+    assert_eq!(assert_quarantined(&cache), InvalidCache::Format(9));
+    assert!(dir.path().join("state.cache.bad").exists());
 }

@@ -1,13 +1,13 @@
 //! The doctor's checks, as pure functions of the gathered facts.
 
 use host_drivers::docker::EngineInfo;
-use host_proto::message::{Disk, TakenBlock};
+use host_proto::message::{Disk, UsedSubnet};
 use reconcile::firewall::Subnet;
 
 use super::{Facts, INGRESS_PORTS};
 
-/// A disk with less free space holds few images.
-const LITTLE_BYTES: u64 = 2 << 30;
+/// Free space below which the disk check warns.
+const LOW_DISK_BYTES: u64 = 2 << 30;
 const INSTALL: &str = "install Docker Engine from your distribution's or Docker's packages";
 
 /// The result of one check.
@@ -26,7 +26,7 @@ pub struct Problem {
     pub is_fatal: bool,
     /// The cause and its effect.
     pub text: String,
-    /// What to do; empty if the text says it.
+    /// How to fix it; empty if `text` already says so.
     pub fix: String,
 }
 
@@ -57,7 +57,7 @@ pub(super) fn all(facts: &Facts) -> Vec<Check> {
         ("nftables", nft),
         ("addresses", addresses(facts.range, &facts.blocks)),
         ("firewall", firewall),
-        ("ports", ports(&facts.taken_ports)),
+        ("ports", ports(&facts.used_ports)),
         ("disk", disk(&facts.disks)),
     ]);
     all.into_iter().map(|(name, result)| Check { name, result }).collect()
@@ -85,12 +85,12 @@ fn docker(engine: &Result<EngineInfo, String>) -> Verdict {
 fn limits(engine: &EngineInfo) -> Verdict {
     match engine.unsupported_limits.as_slice() {
         [] => Ok("memory, CPU and process limits are enforced".to_owned()),
-        lacking => warning(
+        missing => warning(
             format!(
                 "the kernel has no cgroup controller for {} limits, so they are not enforced",
-                lacking.join(" and ")
+                missing.join(" and ")
             ),
-            match lacking.contains(&"memory") {
+            match missing.contains(&"memory") {
                 true => "add cgroup_enable=memory to the kernel command line and reboot",
                 false => {
                     "boot a kernel with these controllers, or delegate them to this machine if it is a container"
@@ -104,17 +104,17 @@ fn selinux(engine: &EngineInfo, facts: &Facts) -> Verdict {
     if !has_option(engine, "selinux") {
         return Ok("Docker does not confine containers with SELinux".to_owned());
     }
-    let folders = facts.mounted.each_ref().map(|it| it.display().to_string()).join(" ");
+    let dirs = facts.mounted.each_ref().map(|it| it.display().to_string()).join(" ");
     warning(
         "Docker confines containers with SELinux, which in enforcing mode denies them their secrets and configs",
         format!(
-            "start dockerd without --selinux-enabled, or run after each boot: chcon -R -t container_file_t {folders}"
+            "start dockerd without --selinux-enabled, or run after each boot: chcon -R -t container_file_t {dirs}"
         ),
     )
 }
 
 /// The firewall rejects traffic from containers to the whole range, also to the parts that no project uses.
-fn addresses(range: Subnet, blocks: &[TakenBlock]) -> Verdict {
+fn addresses(range: Subnet, blocks: &[UsedSubnet]) -> Verdict {
     let overlapping = blocks.iter().filter_map(|it| Some((it.block.parse::<Subnet>().ok()?, &it.name)));
     let narrowest = overlapping
         .filter(|(it, _)| it.contains(range.base()) || range.contains(it.base()))
@@ -135,14 +135,14 @@ fn addresses(range: Subnet, blocks: &[TakenBlock]) -> Verdict {
     }
 }
 
-fn ports(taken: &[u16]) -> Verdict {
-    let taken: Vec<_> = INGRESS_PORTS.iter().filter(|it| taken.contains(it)).map(u16::to_string).collect();
-    match taken.is_empty() {
+fn ports(used: &[u16]) -> Verdict {
+    let used: Vec<_> = INGRESS_PORTS.iter().filter(|it| used.contains(it)).map(u16::to_string).collect();
+    match used.is_empty() {
         true => Ok("no other program listens on port 80 or 443".to_owned()),
         false => warning(
             format!(
                 "another program listens on port {}, so this host cannot serve domains there",
-                taken.join(" and ")
+                used.join(" and ")
             ),
             "find it with ss -ltnp and stop it, or serve domains from another host",
         ),
@@ -154,7 +154,7 @@ fn disk(disks: &[Disk]) -> Verdict {
         return warning("cannot measure free disk space", "check that /proc is mounted");
     };
     let text = format!("{} MiB of {} is free", least.free_bytes >> 20, least.mount);
-    match least.free_bytes < LITTLE_BYTES {
+    match least.free_bytes < LOW_DISK_BYTES {
         true => warning(text, "free some space or enlarge it; docker system df shows what Docker uses"),
         false => Ok(text),
     }

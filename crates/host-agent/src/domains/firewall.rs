@@ -1,5 +1,5 @@
-//! Names a ufw or firewalld that closes the ingress ports. The host's own checks cannot notice one, because they go over
-//! loopback. Only the summaries are read, so the result is a hint and never stops an order.
+//! Detects a ufw or firewalld configuration that blocks the ingress ports. The host's own checks cannot, because they
+//! use loopback. Only the summaries are read, so the result is a hint and never stops an order.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) async fn explain(
     result
 }
 
-/// The firewall that closes one of these ports, and the command that opens it.
+/// Returns a hint that names the firewall blocking one of these ports and the command that opens it.
 pub(crate) async fn find(ports: [u16; 2]) -> Option<String> {
     let (ufw, firewalld) =
         tokio::join!(output("ufw", &["status", "verbose"]), output("firewall-cmd", &["--list-all"]));
@@ -54,11 +54,11 @@ fn hint(ufw: &str, firewalld: &str, ports: [u16; 2]) -> Option<String> {
     ))
 }
 
-/// Whether a word such as `80`, `80,443/tcp` or `1-99/tcp` includes a TCP port.
-fn includes(word: &str, port: u16) -> bool {
-    word.trim_end_matches("/tcp").split(',').any(|range| {
+/// Whether a port specification such as `80`, `80,443/tcp` or `1-99/tcp` includes a TCP port.
+fn includes(port_spec: &str, port: u16) -> bool {
+    port_spec.trim_end_matches("/tcp").split(',').any(|range| {
         let (low, high) = range.split_once([':', '-']).unwrap_or((range, range));
-        !word.ends_with("/udp")
+        !port_spec.ends_with("/udp")
             && matches!((low.parse(), high.parse()), (Ok(low), Ok(high)) if (low..=high).contains(&port))
     })
 }
@@ -68,7 +68,7 @@ fn ufw_closes(status: &str, port: u16) -> bool {
     let rule = |line: &str| {
         let (head, from) = line.split_once(" IN ").filter(|_| !line.contains("(v6)"))?;
         let (to, action) = head.rsplit_once(' ')?;
-        let matches = to.split(' ').any(|word| word == "Anywhere" || includes(word, port));
+        let matches = to.split(' ').any(|port_spec| port_spec == "Anywhere" || includes(port_spec, port));
         (matches && from.trim_start().starts_with("Anywhere")).then_some(matches!(action, "DENY" | "REJECT"))
     };
     status.contains("Status: active")
@@ -76,11 +76,11 @@ fn ufw_closes(status: &str, port: u16) -> bool {
 }
 
 fn firewalld_closes(zone: &str, port: u16) -> bool {
-    let words =
+    let values =
         |name: &str| zone.lines().find_map(|it| it.trim().strip_prefix(name)).unwrap_or_default().split(' ');
-    words("target:").any(|it| matches!(it, "default" | "DROP" | "REJECT" | "%%REJECT%%"))
-        && !words("services:").any(|it| matches!((it, port), ("http", 80) | ("https", 443)))
-        && !words("ports:").any(|it| includes(it, port))
+    values("target:").any(|it| matches!(it, "default" | "DROP" | "REJECT" | "%%REJECT%%"))
+        && !values("services:").any(|it| matches!((it, port), ("http", 80) | ("https", 443)))
+        && !values("ports:").any(|it| includes(it, port))
 }
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
         To                         Action      From\n22/tcp                     LIMIT IN    Anywhere\n";
 
     #[test]
-    fn ufw_is_named_with_the_ports_that_it_closes() {
+    fn ufw_hint_lists_the_blocked_ports() {
         let hint = |rules: &str| hint(&format!("{UFW}{rules}"), "", [80, 443]).unwrap_or_default();
         assert!(hint("").ends_with("blocks port 80,443; run `ufw allow 80,443/tcp`"));
         assert!(
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn firewalld_is_named_with_the_ports_that_it_closes() {
+    fn firewalld_hint_lists_the_blocked_ports() {
         let zone = |target, services, ports| {
             let zone =
                 format!("public (active)\n  target: {target}\n  services: {services}\n  ports: {ports}\n");

@@ -1,9 +1,9 @@
-//! What the first message of a connection says (CONNECT-3): which machine, which boot, which agent, and every replica.
+//! Builds the `hello` message (CONNECT-3): machine identity, boot id, agent build and all replicas.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use host_proto::message::{AgentBuild, Foreign, Hello, Identity as Said, ProtocolVersion};
+use host_proto::message::{AgentBuild, Foreign, Hello, Identity as HelloIdentity, ProtocolVersion};
 use tokio::sync::watch;
 
 use crate::clock;
@@ -11,11 +11,11 @@ use crate::handles::Snapshot;
 use crate::machine;
 use crate::options::Options;
 
-/// How long the first look at the engine is waited for: the server wants the hello within five seconds.
-const FIRST_LOOK: Duration = Duration::from_millis(2500);
-const NETD_ANSWER: Duration = Duration::from_millis(500);
+/// How long to wait for the first observation. The server requires `hello` within five seconds.
+const FIRST_OBSERVATION_TIMEOUT: Duration = Duration::from_millis(2500);
+const NETD_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What does not change while the agent runs.
+/// The parts of `hello` that are constant while the agent runs.
 #[derive(Debug, Clone)]
 pub(crate) struct Machine {
     pub(crate) options: Arc<Options>,
@@ -26,25 +26,25 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) async fn hello(&self, mut seen: watch::Receiver<Snapshot>) -> Hello {
-        // Without an engine there is nothing to look at; what is known all the same is told.
-        let first = seen.wait_for(|snapshot| snapshot.looked);
-        drop(tokio::time::timeout(FIRST_LOOK, first).await);
-        let snapshot = seen.borrow().clone();
+    pub(crate) async fn hello(&self, mut snapshots: watch::Receiver<Snapshot>) -> Hello {
+        // If the engine is unavailable, send what is known.
+        let first = snapshots.wait_for(|snapshot| snapshot.observed);
+        drop(tokio::time::timeout(FIRST_OBSERVATION_TIMEOUT, first).await);
+        let snapshot = snapshots.borrow().clone();
         let docker = snapshot.docker.clone();
         let options = self.options.clone();
-        let seen = snapshot.actual.as_ref().and_then(|actual| actual.taken.known().cloned());
-        let told = tokio::task::spawn_blocking(move || {
-            (machine::facts(&options, docker), seen.unwrap_or_else(host_drivers::blocks::of_machine))
+        let used_subnets = snapshot.actual.as_ref().and_then(|actual| actual.used_subnets.known().cloned());
+        let gathered = tokio::task::spawn_blocking(move || {
+            (machine::facts(&options, docker), used_subnets.unwrap_or_else(host_drivers::blocks::of_machine))
         });
-        let (facts, blocks) = told.await.unwrap_or_default();
-        let known = snapshot.replicas.is_some() && !snapshot.moving;
+        let (facts, blocks) = gathered.await.unwrap_or_default();
+        let known = snapshot.replicas.is_some() && !snapshot.in_progress;
         let replicas = snapshot.replicas.unwrap_or_default();
-        let ours = replicas.iter().filter(|replica| replica.container_id.is_some()).count() as u64;
-        let foreign = u32::try_from(snapshot.containers.saturating_sub(ours)).unwrap_or(u32::MAX);
+        let managed = replicas.iter().filter(|replica| replica.container_id.is_some()).count() as u64;
+        let foreign = u32::try_from(snapshot.containers.saturating_sub(managed)).unwrap_or(u32::MAX);
         // netd is not restarted by an upgrade. One that is not running starts from this binary.
         let netd = host_drivers::netd::Client::new(self.options.netd_socket());
-        let status = tokio::time::timeout(NETD_ANSWER, netd.status()).await;
+        let status = tokio::time::timeout(NETD_TIMEOUT, netd.status()).await;
         let is_current = !matches!(status, Ok(Ok(status)) if !status.service_addresses);
         Hello {
             protocol: ProtocolVersion::CURRENT,
@@ -71,7 +71,7 @@ impl Machine {
                 os: std::env::consts::OS.to_owned(),
                 started_at: self.started_at.clone(),
             },
-            identity: Said {
+            identity: HelloIdentity {
                 machine_id: self.machine_id.clone(),
                 instance_id: self.instance_id.clone(),
                 boot_id: machine::boot_id(),

@@ -1,5 +1,5 @@
-//! One subscription: followers of its replicas, also of those to come, whose lines go out in batches. Beyond the window
-//! of batches that the server has not taken, lines are dropped and counted (R81).
+//! A log subscription: follows its current and future replicas and sends their lines in batches. When the window of
+//! unacknowledged batches is full, lines are dropped and counted (R81).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,37 +13,37 @@ use tokio::time::Instant;
 
 use super::{MAX_BATCH, Parts, size_of_line};
 
-/// Lines that come this closely go out together.
-const GATHER: Duration = Duration::from_millis(50);
-/// Lines that wait between a follower and its batch.
-const WAITING: usize = 1024;
+/// Lines within this interval are sent in one batch.
+const BATCH_INTERVAL: Duration = Duration::from_millis(50);
+/// Capacity of the channel from the followers to the batch.
+const CHANNEL_CAPACITY: usize = 1024;
 /// How long a full window pauses reading before lines are dropped.
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bounds of the window that a server may ask for.
+/// Allowed range of the requested window.
 const WINDOW: std::ops::RangeInclusive<u32> = 1..=64;
 
 pub(super) struct Subscription {
     parts: Parts,
-    asked: LogsSubscribe,
+    request: LogsSubscribe,
     acked: watch::Receiver<u64>,
-    /// Which container of which replica is followed.
+    /// The container being followed for each replica.
     followed: BTreeMap<ReplicaId, String>,
     followers: JoinSet<(ReplicaId, String)>,
     batch: Vec<LogLine>,
-    /// When what was gathered goes out.
+    /// When the current batch is sent.
     flush_at: Instant,
     size: usize,
     sent: u64,
     dropped: u64,
-    /// Replicas that come later are followed from their beginning.
-    begun: bool,
+    /// Whether following has started. Replicas that appear later are read from their first line.
+    started: bool,
 }
 
 impl Subscription {
-    pub(super) fn new(parts: Parts, asked: LogsSubscribe, acked: watch::Receiver<u64>) -> Self {
+    pub(super) fn new(parts: Parts, request: LogsSubscribe, acked: watch::Receiver<u64>) -> Self {
         Self {
             parts,
-            asked,
+            request,
             acked,
             followed: BTreeMap::new(),
             followers: JoinSet::new(),
@@ -52,32 +52,33 @@ impl Subscription {
             size: 0,
             sent: 0,
             dropped: 0,
-            begun: false,
+            started: false,
         }
     }
 
     pub(super) async fn run(mut self) {
-        let (lines, mut came) = mpsc::channel(WAITING);
-        let (mut seen, mut engine) = (self.parts.seen.clone(), self.parts.engine.clone());
-        // What they hold by now is no news: it would be read as another engine, and everything told from the beginning.
-        let _ = (seen.borrow_and_update(), engine.borrow_and_update());
+        let (lines, mut line_rx) = mpsc::channel(CHANNEL_CAPACITY);
+        let (mut snapshot, mut engine) = (self.parts.snapshot.clone(), self.parts.engine.clone());
+        // Mark the current values as seen. Otherwise they would look like an engine change and replay every log from
+        // the start.
+        let _ = (snapshot.borrow_and_update(), engine.borrow_and_update());
         self.follow(&lines);
         loop {
-            let gather = tokio::time::sleep_until(self.flush_at);
+            let flush_timer = tokio::time::sleep_until(self.flush_at);
             tokio::select! {
-                Some(line) = came.recv() => self.take(line).await,
+                Some(line) = line_rx.recv() => self.push_line(line).await,
                 Some(gone) = self.followers.join_next() => {
                     if let Ok((replica, container)) = gone {
                         self.followed.retain(|id, held| *id != replica || *held != container);
                     }
-                    if self.is_over() {
-                        while let Ok(line) = came.try_recv() {
-                            self.take(line).await;
+                    if self.is_finished() {
+                        while let Ok(line) = line_rx.try_recv() {
+                            self.push_line(line).await;
                         }
                         return self.end().await;
                     }
                 }
-                changed = seen.changed() => {
+                changed = snapshot.changed() => {
                     if changed.is_err() { return }
                     self.follow(&lines);
                 }
@@ -87,25 +88,25 @@ impl Subscription {
                     self.followed.clear();
                     self.follow(&lines);
                 }
-                () = gather, if !self.batch.is_empty() || self.dropped > 0 => self.flush().await,
+                () = flush_timer, if !self.batch.is_empty() || self.dropped > 0 => self.flush().await,
             }
         }
     }
 
-    /// Begins to follow what is not followed yet.
+    /// Starts a follower for each container that has none.
     fn follow(&mut self, lines: &mpsc::Sender<LogLine>) {
         let Some(engine) = self.parts.engine.borrow().clone() else { return };
-        let wanted = self.wanted();
-        let first = !std::mem::replace(&mut self.begun, true);
+        let wanted = self.requested_containers();
+        let first = !std::mem::replace(&mut self.started, true);
         for (replica, container) in wanted {
             if self.followed.get(&replica) == Some(&container) {
                 continue;
             }
-            let begin = if first { (self.asked.tail, self.asked.since_us) } else { (u32::MAX, None) };
+            let start = if first { (self.request.tail, self.request.since_us) } else { (u32::MAX, None) };
             let filter =
-                Filter { contains: self.asked.contains.clone(), streams: self.asked.streams.clone() };
+                Filter { contains: self.request.contains.clone(), streams: self.request.streams.clone() };
             let mut follower =
-                Follower::new(engine.clone(), replica.clone(), container.clone(), begin, filter);
+                Follower::new(engine.clone(), replica.clone(), container.clone(), start, filter);
             self.followed.insert(replica.clone(), container.clone());
             let lines = lines.clone();
             self.followers.spawn(async move {
@@ -119,46 +120,48 @@ impl Subscription {
         }
     }
 
-    /// Containers of the replicas that were asked for.
-    fn wanted(&self) -> Vec<(ReplicaId, String)> {
-        let seen = self.parts.seen.borrow();
-        let reports = seen.replicas.as_deref().unwrap_or_default();
-        let asked = reports.iter().filter(|report| {
-            self.asked.replica_ids.contains(&report.replica_id)
-                || self.asked.service_id.as_ref() == Some(&report.service_id)
+    /// Returns the containers of the requested replicas.
+    fn requested_containers(&self) -> Vec<(ReplicaId, String)> {
+        let snapshot = self.parts.snapshot.borrow();
+        let reports = snapshot.replicas.as_deref().unwrap_or_default();
+        let matching = reports.iter().filter(|report| {
+            self.request.replica_ids.contains(&report.replica_id)
+                || self.request.service_id.as_ref() == Some(&report.service_id)
         });
-        asked.filter_map(|report| Some((report.replica_id.clone(), report.container_id.clone()?))).collect()
+        matching
+            .filter_map(|report| Some((report.replica_id.clone(), report.container_id.clone()?)))
+            .collect()
     }
 
-    async fn take(&mut self, line: LogLine) {
+    async fn push_line(&mut self, line: LogLine) {
         let length = size_of_line(&line);
         if self.size + length > MAX_BATCH {
             self.flush().await;
         }
         if self.batch.is_empty() {
-            self.flush_at = Instant::now() + GATHER;
+            self.flush_at = Instant::now() + BATCH_INTERVAL;
         }
         self.size += length;
         self.batch.push(line);
     }
 
-    /// Sends what was gathered, or drops it when the server does not take what was sent before.
+    /// Sends the batch, or drops it if the server has not acknowledged earlier ones.
     async fn flush(&mut self) {
         let lines = std::mem::take(&mut self.batch);
         self.size = 0;
-        let window = u64::from(self.asked.window_batches.clamp(*WINDOW.start(), *WINDOW.end()));
+        let window = u64::from(self.request.window_batches.clamp(*WINDOW.start(), *WINDOW.end()));
         let wait = if self.dropped == 0 { ACK_TIMEOUT } else { Duration::ZERO };
         let sent = self.sent;
         let has_room = |acked: &u64| sent.saturating_sub(*acked) < window;
         if tokio::time::timeout(wait, self.acked.wait_for(has_room)).await.is_err() {
             // The count is sent as soon as there is room, even if no further line comes.
-            self.flush_at = Instant::now() + GATHER;
+            self.flush_at = Instant::now() + BATCH_INTERVAL;
             self.dropped += lines.len() as u64;
             return;
         }
         self.sent += 1;
         let batch = LogLines {
-            subscription_id: self.asked.subscription_id.clone(),
+            subscription_id: self.request.subscription_id.clone(),
             seq: self.sent,
             lines,
             dropped: std::mem::take(&mut self.dropped),
@@ -166,9 +169,11 @@ impl Subscription {
         self.parts.link.send(ToServer::LogLines(batch));
     }
 
-    /// Whether there is nothing more to come: a service can have new replicas at any time.
-    fn is_over(&self) -> bool {
-        self.asked.service_id.is_none() && self.followed.is_empty() && self.wanted().is_empty()
+    /// Whether no more lines can come. A service subscription never ends, since it can gain replicas.
+    fn is_finished(&self) -> bool {
+        self.request.service_id.is_none()
+            && self.followed.is_empty()
+            && self.requested_containers().is_empty()
     }
 
     async fn end(mut self) {
@@ -177,7 +182,7 @@ impl Subscription {
             self.flush().await;
         }
         let ended = LogsEnded {
-            subscription_id: self.asked.subscription_id.clone(),
+            subscription_id: self.request.subscription_id.clone(),
             reason: EndReason::ReplicaRemoved,
             message: None,
         };

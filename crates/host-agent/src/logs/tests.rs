@@ -1,4 +1,4 @@
-//! How lines are counted, sorted and cut into messages.
+//! Sorting, limiting and batching of log lines.
 
 use super::*;
 
@@ -27,7 +27,7 @@ fn query(limit: u32, direction: Direction) -> LogsQuery {
 }
 
 #[test]
-fn req_3_the_lines_of_several_replicas_are_in_order_and_counted_from_the_end_that_was_asked_for() {
+fn req_3_lines_are_sorted_and_limited_from_the_requested_end() {
     let all = || vec![line(5, 1), line(1, 1), line(3, 1)];
     let limited = |limit, direction| {
         let mut lines = all();
@@ -40,7 +40,7 @@ fn req_3_the_lines_of_several_replicas_are_in_order_and_counted_from_the_end_tha
 }
 
 #[test]
-fn req_3_an_answer_is_cut_into_messages_of_at_most_64_kib() {
+fn req_3_response_is_split_into_batches_of_at_most_64_kib() {
     assert_eq!(batches(Vec::new()), vec![Vec::new()]);
     let batches = batches((0..100).map(|ts| line(ts, 2_000)).collect());
     assert!(batches.len() > 2);

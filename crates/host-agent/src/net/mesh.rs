@@ -3,22 +3,22 @@
 use std::time::Duration;
 
 use host_drivers::netd;
-use host_proto::agent::Away;
+use host_proto::agent::OfflineCause;
 use host_proto::mesh::MeshStatus;
 use tokio::sync::watch;
 
-const POLL_EVERY: Duration = Duration::from_secs(2);
-/// A refusal with a shorter pause only says that the server is still comparing two connections.
-const LASTING: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// A rejection with a shorter retry delay only means that the server is still comparing two connections.
+const DEFINITIVE_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Whether a refusal means that this machine must not use the host's WireGuard key. A bare 401 does not: a restored or
 /// misconfigured server may send it to every host at once, and peers drop a revoked host's key anyway.
-pub(crate) fn must_leave(away: Away, reason: &str, retry_in: Option<Duration>) -> bool {
-    match away {
-        Away::Removed => true,
-        Away::Duplicate => retry_in.is_none_or(|pause| pause >= LASTING),
-        Away::Unauthorized => reason.contains("duplicate_host"),
-        Away::Unsupported | Away::Unreachable | Away::Stopped => false,
+pub(crate) fn must_leave(kind: OfflineCause, reason: &str, retry_in: Option<Duration>) -> bool {
+    match kind {
+        OfflineCause::Removed => true,
+        OfflineCause::Duplicate => retry_in.is_none_or(|delay| delay >= DEFINITIVE_RETRY_DELAY),
+        OfflineCause::Unauthorized => reason.contains("duplicate_host"),
+        OfflineCause::Unsupported | OfflineCause::Unreachable | OfflineCause::Stopped => false,
     }
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn watch(client: netd::Client) -> watch::Receiver<Option<MeshStatus>>
                 let before = std::mem::replace(status, new).unwrap_or_default();
                 !before.same_health(status.as_ref().unwrap_or(&MeshStatus::default()))
             });
-            tokio::time::sleep(POLL_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     });
     receiver
@@ -40,21 +40,21 @@ pub(crate) fn watch(client: netd::Client) -> watch::Receiver<Option<MeshStatus>>
 
 #[cfg(test)]
 mod tests {
-    use host_proto::limits::REFUSED_PAUSE;
+    use host_proto::limits::REJECTED_RETRY_DELAY;
     use host_proto::server::Refusal;
 
     use super::*;
 
     #[test]
-    fn a_clone_leaves_the_mesh_and_a_host_with_a_troubled_server_stays() {
-        let pause = Some(REFUSED_PAUSE);
-        assert!(must_leave(Away::Duplicate, "", pause));
-        assert!(must_leave(Away::Unauthorized, "the server returned 401: duplicate_host: …", pause));
-        assert!(must_leave(Away::Removed, "", None));
+    fn clone_leaves_the_mesh_but_server_errors_do_not_evict_a_host() {
+        let delay = Some(REJECTED_RETRY_DELAY);
+        assert!(must_leave(OfflineCause::Duplicate, "", delay));
+        assert!(must_leave(OfflineCause::Unauthorized, "the server returned 401: duplicate_host: …", delay));
+        assert!(must_leave(OfflineCause::Removed, "", None));
         let busy = Refusal::busy().error.retry_after_ms.map(Duration::from_millis);
-        assert!(!must_leave(Away::Duplicate, "", busy));
-        for away in [Away::Unauthorized, Away::Unsupported, Away::Unreachable] {
-            assert!(!must_leave(away, "the server returned 401", pause));
+        assert!(!must_leave(OfflineCause::Duplicate, "", busy));
+        for kind in [OfflineCause::Unauthorized, OfflineCause::Unsupported, OfflineCause::Unreachable] {
+            assert!(!must_leave(kind, "the server returned 401", delay));
         }
     }
 }

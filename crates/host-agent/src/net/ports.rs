@@ -16,7 +16,7 @@ use crate::link::chain;
 const DOCKER_RULES_MISSING: &str = "flushed by another program, so containers have no outbound network; run `systemctl restart docker` on the host";
 
 /// Shorter than TCP's first retransmission, so that a dropped SYN is dropped only once.
-const RECHECK_RULES: Duration = Duration::from_millis(250);
+const RULES_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Net {
     /// Runs [`Net::firewall`] concurrently with an engine request, and keeps the accept rules in place until that ends.
@@ -26,15 +26,15 @@ impl Net {
         state: Option<&DesiredState>,
         request: impl Future<Output = T>,
     ) -> (T, Result<Vec<ItemResult>, String>) {
-        let (pending, mut answered) = oneshot::channel::<()>();
+        let (pending, mut completed) = oneshot::channel::<()>();
         let request = async {
-            let answer = request.await;
+            let response = request.await;
             drop(pending);
-            answer
+            response
         };
         let firewall = async {
             let result = self.firewall(state).await;
-            while tokio::time::timeout(RECHECK_RULES, &mut answered).await.is_err() {
+            while tokio::time::timeout(RULES_CHECK_INTERVAL, &mut completed).await.is_err() {
                 // `serve` reports a lasting failure.
                 self.open_iptables(state).await;
             }
@@ -51,7 +51,7 @@ impl Net {
         actual: &Actual,
         gateway_by_name: bool,
     ) {
-        self.has_networks = actual.networks.known().is_some_and(|networks| !networks.ours.is_empty());
+        self.has_networks = actual.networks.known().is_some_and(|networks| !networks.managed.is_empty());
         let (Some(state), Some(containers)) = (state, actual.containers.known()) else { return };
         let running = || containers.iter().filter(|it| it.state == ContainerState::Running);
         let gateway =
@@ -63,14 +63,14 @@ impl Net {
         let _ = self.firewall(Some(state)).await;
     }
 
-    /// Puts the accept rules in place. A failure is an item for the host's status.
+    /// Installs the accept rules. Returns a status item on failure.
     pub(super) async fn open_iptables(&mut self, state: Option<&DesiredState>) -> Option<ItemResult> {
         let state = state.filter(|state| !state.networks.is_empty() || state.mesh.is_some())?;
         self.iptables.set_mesh(state.mesh.is_some());
         // Docker may edit a chain between our listing and our batch, so one failure is retried.
         self.iptables.ensure().await.err()?;
         let cause = match self.iptables.ensure().await.err()? {
-            NftError::Refused(output) => output,
+            NftError::Failed(output) => output,
             other => chain(&other),
         };
         let error = format!(
@@ -119,7 +119,8 @@ impl Net {
         }
     }
 
-    /// Before containers stop, deletes the closed connections of those that no port or stable address leads to any more.
+    /// Before containers stop, deletes the closed conntrack entries of those that no longer back a port or service
+    /// address.
     pub(crate) async fn forget_former_backends(&self, state: &DesiredState) {
         let ports = self.facts.published(state);
         let mut backends: Vec<_> = service_addresses(state).flat_map(|it| &it.backends).copied().collect();

@@ -1,4 +1,5 @@
-//! Follows the output of replicas that have telemetry. While their Collector is away, the engine's log is the buffer.
+//! Follows the output of replicas that have telemetry. While their Collector is unreachable, the engine's log is the
+//! buffer.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -20,17 +21,17 @@ use super::{Resource, attributes, export, nanos, resource_logs};
 use crate::handles::Snapshot;
 use crate::logs::Parts;
 
-/// How long a batch gathers lines, and waits before it is sent again.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Batching interval, and delay before a retry.
+const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The engine splits lines at 16 KiB, so this also bounds a request's size.
 const MAX_BATCH: usize = 200;
 
-/// `cursors` has the time of each container's last delivered line, so that a restarted agent goes on from there.
+/// `cursors` stores the time of each container's last delivered line, so that a restarted agent resumes there.
 pub(super) async fn run(cursors: PathBuf, mut parts: Parts) {
     let (mut tasks, mut followed) = (JoinSet::new(), BTreeSet::new());
     loop {
         tokio::select! {
-            Ok(()) = parts.seen.changed() => {}
+            Ok(()) = parts.snapshot.changed() => {}
             Ok(()) = parts.engine.changed() => (tasks, followed) = Default::default(),
             else => return,
         }
@@ -38,10 +39,10 @@ pub(super) async fn run(cursors: PathBuf, mut parts: Parts) {
             followed.remove(&container);
         }
         let Some(engine) = parts.engine.borrow().clone() else { continue };
-        let seen = parts.seen.borrow();
-        for spec in seen.desired.iter().flat_map(|it| &it.replicas) {
+        let snapshot = parts.snapshot.borrow();
+        for spec in snapshot.desired.iter().flat_map(|it| &it.replicas) {
             let Some(Telemetry::Source { resource }) = &spec.telemetry else { continue };
-            let Some(container) = crate::logs::container_of(&seen, &spec.replica_id) else { continue };
+            let Some(container) = crate::logs::container_of(&snapshot, &spec.replica_id) else { continue };
             if followed.insert(container.clone()) {
                 let _ = std::fs::create_dir_all(&cursors);
                 let source = Source {
@@ -49,7 +50,7 @@ pub(super) async fn run(cursors: PathBuf, mut parts: Parts) {
                     container,
                     spec: spec.clone(),
                     resource: resource.clone(),
-                    seen: parts.seen.clone(),
+                    snapshot: parts.snapshot.clone(),
                 };
                 tasks.spawn(source.follow(engine.clone()));
             }
@@ -62,24 +63,24 @@ struct Source {
     cursor: PathBuf,
     spec: ReplicaSpec,
     resource: Resource,
-    seen: watch::Receiver<Snapshot>,
+    snapshot: watch::Receiver<Snapshot>,
 }
 
 impl Source {
-    /// Returns the container's ID when it is gone.
+    /// Forwards lines until the container is removed, then returns its id.
     async fn follow(self, engine: Arc<Engine>) -> String {
         let stored = std::fs::read_to_string(&self.cursor).ok().and_then(|it| it.parse().ok());
         // A reboot clears the cursors.
-        let begin = (u32::MAX, stored.or_else(boot_time_us));
+        let start = (u32::MAX, stored.or_else(boot_time_us));
         let mut follower = Follower::new(
             engine,
             self.spec.replica_id.clone(),
             self.container.clone(),
-            begin,
+            start,
             Filter::default(),
         );
         while let Followed::Line(first) = follower.next().await {
-            let (mut lines, until) = (vec![first], Instant::now() + PAUSE);
+            let (mut lines, until) = (vec![first], Instant::now() + BATCH_INTERVAL);
             while lines.len() < MAX_BATCH
                 && let Ok(Followed::Line(line)) = timeout_at(until, follower.next()).await
             {
@@ -89,7 +90,7 @@ impl Source {
             let body =
                 json!({ "resourceLogs": [resource_logs(&self.resource, "muster.container", &records)] });
             while !export(&self.collectors(), "logs", &body).await && self.exists() {
-                sleep(PAUSE).await;
+                sleep(BATCH_INTERVAL).await;
             }
             let next = lines.iter().map(|it| it.ts_us + 1).max().unwrap_or_default();
             let _ = std::fs::write(&self.cursor, next.to_string());
@@ -99,7 +100,7 @@ impl Source {
     }
 
     fn exists(&self) -> bool {
-        self.seen
+        self.snapshot
             .borrow()
             .desired
             .iter()
@@ -108,8 +109,8 @@ impl Source {
     }
 
     fn collectors(&self) -> Vec<Ipv4Addr> {
-        let seen = self.seen.borrow();
-        let all = seen.desired.iter().flat_map(|it| &it.replicas);
+        let snapshot = self.snapshot.borrow();
+        let all = snapshot.desired.iter().flat_map(|it| &it.replicas);
         let own =
             all.filter(|it| it.project == self.spec.project && it.telemetry == Some(Telemetry::Collector));
         own.filter_map(|it| Some(it.networks.first()?.ip)).collect()

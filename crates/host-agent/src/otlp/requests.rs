@@ -21,13 +21,13 @@ use crate::clock::wall_us;
 use crate::handles::Snapshot;
 
 const SCOPE: &str = "muster.ingress";
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const METRICS_INTERVAL: Duration = Duration::from_secs(15);
-/// The most lines of one read and of one export.
+/// Maximum number of lines per read and per export.
 const MAX_BATCH: usize = 1_000;
-/// Requests of one service that may wait for its Collector. Further ones are dropped.
+/// Maximum number of queued requests per service. Further ones are dropped.
 const MAX_QUEUE: usize = 20_000;
-/// In seconds, as the semantic conventions advise for HTTP.
+/// Histogram bucket bounds in seconds, as the HTTP semantic conventions recommend.
 const BOUNDS: [f64; 14] = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0];
 
 #[derive(Deserialize)]
@@ -47,20 +47,21 @@ struct Line {
     release: Option<u32>,
 }
 
-fn exports(seen: &Snapshot) -> Option<&BTreeMap<String, RequestExport>> {
-    Some(&seen.desired.as_ref()?.ingress.as_ref()?.exports).filter(|it| !it.is_empty())
+fn exports(snapshot: &Snapshot) -> Option<&BTreeMap<String, RequestExport>> {
+    Some(&snapshot.desired.as_ref()?.ingress.as_ref()?.exports).filter(|it| !it.is_empty())
 }
 
 /// Each service has its own queue, so one project's Collector cannot hold up another's.
-pub(super) async fn run(path: PathBuf, mut seen: watch::Receiver<Snapshot>) {
-    while seen.wait_for(|it| exports(it).is_some()).await.is_ok() {
+pub(super) async fn run(path: PathBuf, mut snapshot: watch::Receiver<Snapshot>) {
+    while snapshot.wait_for(|it| exports(it).is_some()).await.is_ok() {
         let (mut tail, mut queues) = (Tail::at_end(path.clone()), BTreeMap::new());
         loop {
-            let Some(exports) = exports(&seen.borrow()).cloned() else { break };
-            let Ok((lines, back)) = tokio::task::spawn_blocking(move || (tail.read(), tail)).await else {
+            let Some(exports) = exports(&snapshot.borrow()).cloned() else { break };
+            let Ok((lines, returned_tail)) = tokio::task::spawn_blocking(move || (tail.read(), tail)).await
+            else {
                 return;
             };
-            tail = back;
+            tail = returned_tail;
             queues.retain(|name, _| exports.contains_key(name));
             for mut line in lines.iter().filter_map(|it| serde_json::from_slice::<Line>(it).ok()) {
                 let Some(export) = exports.get(&line.service) else { continue };
@@ -68,7 +69,7 @@ pub(super) async fn run(path: PathBuf, mut seen: watch::Receiver<Snapshot>) {
                 let (queue, was_full) =
                     queues.entry(line.service.clone()).or_insert_with_key(|name: &String| {
                         let (queue, lines) = mpsc::channel(MAX_QUEUE);
-                        tokio::spawn(report(name.clone(), lines, seen.clone()));
+                        tokio::spawn(report(name.clone(), lines, snapshot.clone()));
                         (queue, false)
                     });
                 *was_full &= queue.capacity() < MAX_QUEUE;
@@ -81,14 +82,14 @@ pub(super) async fn run(path: PathBuf, mut seen: watch::Receiver<Snapshot>) {
                     );
                 }
             }
-            sleep(if lines.len() < MAX_BATCH { POLL } else { Duration::ZERO }).await;
+            sleep(if lines.len() < MAX_BATCH { POLL_INTERVAL } else { Duration::ZERO }).await;
         }
     }
 }
 
 /// Exports one service's requests for as long as it has telemetry.
-async fn report(service: String, mut queue: mpsc::Receiver<Line>, seen: watch::Receiver<Snapshot>) {
-    let target = || exports(&seen.borrow())?.get(&service).cloned();
+async fn report(service: String, mut queue: mpsc::Receiver<Line>, snapshot: watch::Receiver<Snapshot>) {
+    let target = || exports(&snapshot.borrow())?.get(&service).cloned();
     let (mut lines, mut histograms, mut metrics_at) = (Vec::new(), BTreeMap::new(), Instant::now());
     while let Some(target) = target().filter(|_| !queue.is_closed()) {
         while lines.len() < MAX_BATCH
@@ -133,7 +134,7 @@ async fn report(service: String, mut queue: mpsc::Receiver<Line>, seen: watch::R
             }
         }
         if queue.is_empty() || !lines.is_empty() {
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -218,16 +219,17 @@ impl Tail {
             lines.push(std::mem::take(&mut self.partial));
         }
         if !is_current && lines.len() < MAX_BATCH {
-            (self.file, self.partial) = (File::open(&self.path).ok().map(BufReader::new), Vec::new());
+            self.file = File::open(&self.path).ok().map(BufReader::new);
+            self.partial = Vec::new();
         }
         lines
     }
 
     fn is_current(&mut self) -> Option<bool> {
-        let (file, named) = (self.file.as_mut()?, self.path.metadata().ok()?);
+        let (file, on_disk) = (self.file.as_mut()?, self.path.metadata().ok()?);
         Some(
-            named.ino() == file.get_ref().metadata().ok()?.ino()
-                && named.len() >= file.stream_position().ok()?,
+            on_disk.ino() == file.get_ref().metadata().ok()?.ino()
+                && on_disk.len() >= file.stream_position().ok()?,
         )
     }
 }
@@ -240,8 +242,8 @@ mod tests {
 
     #[test]
     fn each_new_line_is_read_once_across_rotation_and_truncation() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("access.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("access.log");
         let append = |text: &str| {
             File::options().create(true).append(true).open(&path).unwrap().write_all(text.as_bytes()).unwrap()
         };
@@ -251,7 +253,7 @@ mod tests {
         append("one\ntw");
         assert_eq!(read(), "one\n");
         append("o\n");
-        std::fs::rename(&path, folder.path().join("access.log.1")).unwrap();
+        std::fs::rename(&path, dir.path().join("access.log.1")).unwrap();
         append("three\n");
         assert_eq!(read(), "two\nthree\n");
         std::fs::write(&path, "4\n").unwrap();

@@ -1,4 +1,4 @@
-//! Both directions of one connection in one place, so that no write waits for a read or the reverse.
+//! Drives both directions of a connection, so that reads and writes never block each other.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll};
@@ -16,30 +16,30 @@ use yawc::close::CloseCode;
 use yawc::frame::OpCode;
 use yawc::{Frame, WebSocket, WebSocketError};
 
-use super::Order;
+use super::SocketCommand;
 use crate::dial::Connection;
 
-/// How many stream frames are written at once. A control message waits for no more than these.
+/// Maximum number of stream frames per write, which bounds the delay of a control message.
 const BATCH: usize = 4;
 
-/// What one turn came to.
+/// The result of `Pump::step`.
 pub(super) enum Step {
-    Happened(Input),
+    Event(Input),
     Ended(Failure),
 }
 
-/// What ends a connection, and what is still to be written.
+/// How a connection ended, which determines what must still be written.
 enum End {
-    /// It is gone.
-    Gone(Failure),
-    /// The library has its close frame ready.
-    Refused(Failure),
-    /// The peer's close frame came.
+    /// The connection is lost.
+    Lost(Failure),
+    /// A protocol error. The library has queued a close frame.
+    ProtocolError(Failure),
+    /// The peer sent a close frame.
     PeerClosed(Failure),
 }
 
-enum Turn {
-    Happened(Input),
+enum PollOutcome {
+    Event(Input),
     End(End),
 }
 
@@ -47,9 +47,9 @@ pub(super) struct Pump {
     socket: WebSocket<TokioIo<Upgraded>>,
     outbox: Outbox,
     streams: Mux,
-    /// When a stream frame was last reported as a sign of life.
+    /// When a stream frame was last reported as activity.
     reported: Instant,
-    /// Drives the bytes below; the connection lives as long as this.
+    /// Drives the underlying I/O, and closes the connection when dropped.
     _connection: Connection,
 }
 
@@ -58,59 +58,59 @@ impl Pump {
         Self { socket, outbox: Outbox::default(), streams, reported: Instant::now(), _connection: connection }
     }
 
-    pub(super) fn order(&mut self, order: Order) {
+    pub(super) fn handle_command(&mut self, order: SocketCommand) {
         match order {
-            Order::Text(text) => self.outbox.push(Frame::text(text), true),
-            Order::Ping => self.outbox.push(Frame::ping(Bytes::new()), false),
-            Order::Close(code, reason) => {
+            SocketCommand::Text(text) => self.outbox.push(Frame::text(text), true),
+            SocketCommand::Ping => self.outbox.push(Frame::ping(Bytes::new()), false),
+            SocketCommand::Close(code, reason) => {
                 self.streams.close();
                 self.outbox.push(Frame::close(CloseCode::from(code.number()), reason), false);
             }
         }
     }
 
-    /// The next thing that happens. Nothing is lost when it is dropped half way.
+    /// Waits for the next event. Cancel safe.
     pub(super) async fn step(&mut self) -> Step {
         match poll_fn(|cx| self.poll(cx)).await {
-            Turn::Happened(input) => Step::Happened(input),
-            Turn::End(End::Gone(failure)) => Step::Ended(failure),
-            Turn::End(End::Refused(failure)) => {
-                outbox::last_words(&mut self.socket).await;
+            PollOutcome::Event(input) => Step::Event(input),
+            PollOutcome::End(End::Lost(failure)) => Step::Ended(failure),
+            PollOutcome::End(End::ProtocolError(failure)) => {
+                outbox::flush_after_error(&mut self.socket).await;
                 Step::Ended(failure)
             }
-            Turn::End(End::PeerClosed(failure)) => {
+            PollOutcome::End(End::PeerClosed(failure)) => {
                 outbox::finish(&mut self.socket).await;
                 Step::Ended(failure)
             }
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Turn> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<PollOutcome> {
         match self.outbox.poll(&mut self.socket, cx) {
-            Err(error) => return Poll::Ready(Turn::End(End::Gone(broken(&error)))),
-            Ok(true) => return Poll::Ready(Turn::Happened(Input::Sent)),
+            Err(error) => return Poll::Ready(PollOutcome::End(End::Lost(broken(&error)))),
+            Ok(true) => return Poll::Ready(PollOutcome::Event(Input::Sent)),
             Ok(false) => {}
         }
         if let Err(error) = self.write_streams(cx) {
-            return Poll::Ready(Turn::End(End::Gone(broken(&error))));
+            return Poll::Ready(PollOutcome::End(End::Lost(broken(&error))));
         }
         loop {
             match self.socket.poll_next_frame(cx) {
                 Poll::Pending => return Poll::Pending,
-                Poll::Ready(Err(error)) => return Poll::Ready(Turn::End(read_error(&error))),
+                Poll::Ready(Err(error)) => return Poll::Ready(PollOutcome::End(read_error(&error))),
                 Poll::Ready(Ok(frame)) if frame.opcode() == OpCode::Binary => {
                     self.streams.receive(frame.payload());
                     if self.reported.elapsed() >= Duration::from_secs(1) {
                         self.reported = Instant::now();
-                        return Poll::Ready(Turn::Happened(Input::Heard));
+                        return Poll::Ready(PollOutcome::Event(Input::Activity));
                     }
                 }
-                Poll::Ready(Ok(frame)) => return Poll::Ready(take(frame)),
+                Poll::Ready(Ok(frame)) => return Poll::Ready(handle_frame(frame)),
             }
         }
     }
 
-    /// Writes a batch of stream frames, once everything before it has left.
+    /// Writes a batch of stream frames once all earlier data is flushed.
     fn write_streams(&mut self, cx: &mut Context<'_>) -> Result<(), WebSocketError> {
         if self.socket.poll_flush_unpin(cx)?.is_ready() {
             for count in 0..BATCH {
@@ -126,17 +126,21 @@ impl Pump {
     }
 }
 
-fn take(frame: Frame) -> Turn {
+fn handle_frame(frame: Frame) -> PollOutcome {
     match frame.opcode() {
-        // The library has checked it; lossy costs nothing then.
-        OpCode::Text => Turn::Happened(Input::Text(String::from_utf8_lossy(frame.payload()).into_owned())),
+        // The library has validated the UTF-8, so nothing is lost.
+        OpCode::Text => {
+            PollOutcome::Event(Input::Text(String::from_utf8_lossy(frame.payload()).into_owned()))
+        }
         OpCode::Close => {
             let code = frame.close_code().map(u16::from);
             let reason = frame.close_reason().ok().flatten().unwrap_or_default();
             let reason = reason.chars().filter(|c| !c.is_control()).take(120).collect();
-            Turn::End(End::PeerClosed(Failure::Closed { code, reason }))
+            PollOutcome::End(End::PeerClosed(Failure::Closed { code, reason }))
         }
-        OpCode::Binary | OpCode::Ping | OpCode::Pong | OpCode::Continuation => Turn::Happened(Input::Heard),
+        OpCode::Binary | OpCode::Ping | OpCode::Pong | OpCode::Continuation => {
+            PollOutcome::Event(Input::Activity)
+        }
     }
 }
 
@@ -144,11 +148,13 @@ fn read_error(error: &WebSocketError) -> End {
     match error {
         WebSocketError::FrameTooLarge => {
             let text = format!("the server sent a message of more than {MAX_MESSAGE} bytes");
-            End::Refused(Failure::Protocol(text))
+            End::ProtocolError(Failure::Protocol(text))
         }
-        WebSocketError::ConnectionClosed => End::Gone(Failure::Broken("connection lost".to_owned())),
-        WebSocketError::IoError(_) => End::Gone(broken(error)),
-        _ => End::Refused(Failure::Protocol(format!("WebSocket protocol error from the server: {error}"))),
+        WebSocketError::ConnectionClosed => End::Lost(Failure::Broken("connection lost".to_owned())),
+        WebSocketError::IoError(_) => End::Lost(broken(error)),
+        _ => End::ProtocolError(Failure::Protocol(format!(
+            "WebSocket protocol error from the server: {error}"
+        ))),
     }
 }
 

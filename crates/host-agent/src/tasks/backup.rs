@@ -18,7 +18,7 @@ use tokio_util::io::SyncIoBridge;
 use super::Task;
 
 /// The buffer between the stages of a transfer.
-const PIPE: usize = 1 << 20;
+const PIPE_CAPACITY: usize = 1 << 20;
 /// How long a restore waits for the reconciler to create its volume.
 const VOLUME_WAIT: Duration = Duration::from_secs(120);
 
@@ -46,7 +46,7 @@ async fn once(task: &Task, work: impl Future<Output = Result<Outcome, String>>) 
 async fn send(task: &Task, job: &Backup) -> Result<Outcome, String> {
     let (engine, identity) = (task.engine().await, &task.host.options.identity);
     task.log.line(&format!("Sending backup {}", job.backup_id));
-    let (reader, writer) = tokio::io::duplex(PIPE);
+    let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
     let upload = transfer::upload(identity, &job.backup_id, reader);
     match &job.source {
         Data::Command { replica_id, command } => {
@@ -88,7 +88,7 @@ async fn both<T, S>(
 }
 
 async fn pack(root: PathBuf, writer: DuplexStream) -> Result<bool, String> {
-    let mut out = io::BufWriter::with_capacity(PIPE / 4, SyncIoBridge::new(writer));
+    let mut out = io::BufWriter::with_capacity(PIPE_CAPACITY / 4, SyncIoBridge::new(writer));
     let packed = tokio::task::spawn_blocking(move || {
         archive::pack(&root, &mut out).and_then(|it| out.flush().map(|()| it))
     });
@@ -106,7 +106,7 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
                 transfer::download(identity, item, move |tar| archive::unpack(tar, &root)).await?;
             }
             Some(Data::Command { replica_id, command }) => {
-                let (reader, writer) = tokio::io::duplex(PIPE);
+                let (reader, writer) = tokio::io::duplex(PIPE_CAPACITY);
                 let mut stdin = SyncIoBridge::new(writer);
                 let download =
                     transfer::download(identity, item, move |dump| match io::copy(dump, &mut stdin) {
@@ -122,7 +122,7 @@ async fn fetch(task: &Task, items: &[RestoreItem]) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits for a volume of the desired state. A restore writes only into an empty volume of ours.
+/// Waits for a volume of the desired state. A restore only writes to an empty managed volume.
 async fn new_volume(engine: &Engine, name: &str) -> Result<PathBuf, String> {
     let deadline = tokio::time::Instant::now() + VOLUME_WAIT;
     loop {

@@ -25,7 +25,7 @@ use super::Task;
 use crate::blobs::ServerBlobs;
 use crate::registry::ServerRegistry;
 
-/// The longest output line that is read in one piece.
+/// Maximum length of an output line that is read in one piece.
 const MAX_LINE: u64 = 64 << 10;
 /// How long a push to an external registry is retried.
 const EXTERNAL_PUSH_WAIT: Duration = Duration::from_secs(60);
@@ -69,7 +69,7 @@ pub(super) async fn run(task: &Task, build: &Build, slots: &Semaphore) -> Outcom
 
 /// Returns the digest of the pushed manifest.
 async fn build_and_push(task: &Task, build: &Build, work: &Path, private: &Path) -> io::Result<String> {
-    [work, private].into_iter().try_for_each(crate::options::private_folder)?;
+    [work, private].into_iter().try_for_each(crate::options::create_private_dir)?;
     let registry = ServerRegistry(task.host.options.identity.clone());
     let (mut image, mut auth) = (build.image.clone(), build.auth.clone());
     let own = registry.credential()?;
@@ -88,12 +88,12 @@ async fn build_and_push(task: &Task, build: &Build, work: &Path, private: &Path)
     for (index, (id, value)) in build.secrets.iter().enumerate() {
         let path = private.join(format!("secret-{index}"));
         fs::write(&path, BASE64_STANDARD.decode(value.expose()).map_err(io::Error::other)?)?;
-        arguments.push(format!("--secret=id={},src={}", plain(id)?, path.display()));
+        arguments.push(format!("--secret=id={},src={}", validate_name(id)?, path.display()));
     }
     let recipe = &build.recipe;
     for (index, (name, source)) in recipe.additional_contexts.iter().enumerate() {
-        let place = context(task, source, work.join(index.to_string())).await?;
-        arguments.push(format!("--build-context={}={place}", plain(name)?));
+        let location = context(task, source, work.join(index.to_string())).await?;
+        arguments.push(format!("--build-context={}={location}", validate_name(name)?));
     }
     if let Source::Archive(_) = recipe.context {
         fs::write(work.join("Dockerfile"), &recipe.dockerfile)?;
@@ -108,7 +108,7 @@ async fn build_and_push(task: &Task, build: &Build, work: &Path, private: &Path)
     }
     let context = context(task, &recipe.context, work.join("context")).await?;
     arguments.extend([format!("--tag={image}"), "--".to_owned(), context]);
-    task.host.collector.building(&task.engine().await, docker.run("build", &arguments)).await?;
+    task.host.collector.track_build(&task.engine().await, docker.run("build", &arguments)).await?;
     let pushed = push(&docker, &image, if is_built_in { RESULT_WAIT } else { EXTERNAL_PUSH_WAIT }).await;
     // The layers stay in the build cache.
     let _ = docker.command().args(["rmi", "--", &image]).output().await;
@@ -119,17 +119,17 @@ async fn build_and_push(task: &Task, build: &Build, work: &Path, private: &Path)
 }
 
 /// Pushes an image, and retries while the registry cannot be reached: a dropped link must not lose the build.
-async fn push(docker: &Docker<'_>, image: &str, patience: Duration) -> io::Result<String> {
+async fn push(docker: &Docker<'_>, image: &str, retry_for: Duration) -> io::Result<String> {
     let (started, mut retry) = (Instant::now(), 0);
     loop {
         match docker.run("push", &["--".to_owned(), image.to_owned()]).await {
             Err(error)
-                if started.elapsed() < patience
+                if started.elapsed() < retry_for
                     && NETWORK_ERRORS.iter().any(|it| error.to_string().contains(it)) =>
             {
-                let pause = backoff::Exponential::seconds(1, 15).delay(retry);
-                docker.task.log.line(&format!("retrying the push in {} s", pause.as_secs()));
-                tokio::time::sleep(pause).await;
+                let delay = backoff::Exponential::seconds(1, 15).delay(retry);
+                docker.task.log.line(&format!("retrying the push in {} s", delay.as_secs()));
+                tokio::time::sleep(delay).await;
                 retry += 1;
             }
             result => return result,
@@ -137,8 +137,8 @@ async fn push(docker: &Docker<'_>, image: &str, patience: Duration) -> io::Resul
     }
 }
 
-/// A name that cannot add fields to the option that it is part of.
-fn plain(name: &str) -> io::Result<&str> {
+/// Rejects a name that could inject fields into a CLI option.
+fn validate_name(name: &str) -> io::Result<&str> {
     let is_plain = !name.contains([',', '=', '"']);
     is_plain.then_some(name).ok_or_else(|| io::Error::other(format!("invalid name {name:?}")))
 }
@@ -160,7 +160,11 @@ fn options(build: &Build) -> Vec<String> {
     all.extend(recipe.extra_hosts.iter().map(|it| format!("--add-host={it}")));
     // Only image names: `type=local` would read a directory of this host.
     all.extend(
-        recipe.cache_from.iter().filter(|it| plain(it).is_ok()).map(|it| format!("--cache-from={it}")),
+        recipe
+            .cache_from
+            .iter()
+            .filter(|it| validate_name(it).is_ok())
+            .map(|it| format!("--cache-from={it}")),
     );
     all
 }
@@ -194,12 +198,12 @@ async fn context(task: &Task, source: &Source, directory: PathBuf) -> io::Result
 
 /// Retries for about four minutes, which outlasts a dropped link or a server restart.
 async fn download(source: ServerBlobs, sha256: String) -> io::Result<Vec<u8>> {
-    let mut pauses = backoff::Exponential::seconds(1, 128).delays(8);
+    let mut delays = backoff::Exponential::seconds(1, 128).delays(8);
     loop {
-        match (source.fetch(&sha256).await, pauses.next()) {
+        match (source.fetch(&sha256).await, delays.next()) {
             (Ok(blob), _) if hex::encode(Sha256::digest(&blob)) == sha256 => return Ok(blob),
             (Ok(_), _) => return Err(io::Error::other(format!("checksum mismatch in blob {sha256}"))),
-            (Err(_), Some(pause)) => tokio::time::sleep(pause).await,
+            (Err(_), Some(delay)) => tokio::time::sleep(delay).await,
             (Err(error), None) => return Err(error),
         }
     }
@@ -216,7 +220,8 @@ fn docker_config(auth: &[RegistryAuth]) -> String {
     json!({ "auths": auth.iter().map(entry).collect::<BTreeMap<_, _>>() }).to_string()
 }
 
-/// Each line of every secret, and the credentials in URLs, unless they are too short to be told from other text.
+/// Returns each line of every secret and the credentials in URLs, except those too short to distinguish from other
+/// text.
 fn secrets_to_mask(build: &Build, auth: &[RegistryAuth]) -> Vec<String> {
     let files = build
         .secrets

@@ -10,9 +10,9 @@ use reconcile::Action;
 
 use super::Task;
 
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long the reconciler gets to finish the container's networks.
-const SETTLE: Duration = Duration::from_secs(5);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(task: &Task, replica: &ReplicaId) -> Outcome {
     // A job that ended while the agent was down has its own outcome, even if its timeout has passed since.
@@ -35,10 +35,10 @@ pub(super) async fn run(task: &Task, replica: &ReplicaId) -> Outcome {
 
 async fn supervise(task: &Task, replica: &ReplicaId) -> Outcome {
     let marker = task.directory.join("container");
-    let mut seen = task.host.seen.clone();
-    drop(tokio::time::timeout(SETTLE, seen.wait_for(|it| !it.moving)).await);
+    let mut snapshot = task.host.snapshot.clone();
+    drop(tokio::time::timeout(SETTLE_TIMEOUT, snapshot.wait_for(|it| !it.in_progress)).await);
     loop {
-        // If the container was deleted, the reconciler has made another one. That one must not run the job again.
+        // If the container was deleted, the reconciler has created another one, which must not run the job again.
         let started = std::fs::read_to_string(&marker).ok();
         let same = |it: &JobContainer| started.as_ref().is_none_or(|id| *id == it.id);
         let Some(container) = find(task, replica).await.filter(same) else {
@@ -49,7 +49,7 @@ async fn supervise(task: &Task, replica: &ReplicaId) -> Outcome {
                 return Outcome::failed(format!("{}: {error}", marker.display()));
             }
             match apply(task, Action::Start { container: container.id.clone() }).await {
-                Err(trouble) if !is_transient(&trouble) => return Outcome::failed(trouble.text),
+                Err(error) if !is_transient(&error) => return Outcome::failed(error.text),
                 Ok(()) | Err(_) => {}
             }
         }
@@ -64,7 +64,7 @@ async fn supervise(task: &Task, replica: &ReplicaId) -> Outcome {
                     ..Outcome::failed(format!("it exited with code {code}{oom}"))
                 };
             }
-            None => tokio::time::sleep(if followed { RETRY / 10 } else { RETRY }).await,
+            None => tokio::time::sleep(if followed { RETRY_INTERVAL / 10 } else { RETRY_INTERVAL }).await,
         }
     }
 }
@@ -80,17 +80,17 @@ async fn copy_output(task: &Task, container: &JobContainer) -> bool {
     task.engine().await.follow_output(&container.id, copy).await.is_ok()
 }
 
-/// Asks until the engine answers: an error does not mean that the container is gone.
+/// Retries until the engine responds, because an error does not mean that the container is gone.
 async fn find(task: &Task, replica: &ReplicaId) -> Option<JobContainer> {
     loop {
         match task.engine().await.job_container(replica).await {
             Ok(found) => return found,
-            Err(_) => tokio::time::sleep(RETRY).await,
+            Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
     }
 }
 
-async fn apply(task: &Task, action: Action) -> Result<(), reconcile::Trouble> {
+async fn apply(task: &Task, action: Action) -> Result<(), reconcile::StepError> {
     task.engine().await.apply(&action, &DesiredState::empty("", 0)).await
 }
 
@@ -98,8 +98,8 @@ async fn apply(task: &Task, action: Action) -> Result<(), reconcile::Trouble> {
 /// this until the container is gone.
 async fn delete_when_unused(engine: std::sync::Arc<host_drivers::docker::Engine>, name: String) {
     let action = Action::DeleteVolume { name };
-    for pause in backoff::Exponential::seconds(1, 2_048).delays(12) {
-        tokio::time::sleep(pause).await;
+    for delay in backoff::Exponential::seconds(1, 2_048).delays(12) {
+        tokio::time::sleep(delay).await;
         if engine.apply(&action, &DesiredState::empty("", 0)).await.is_ok() {
             return;
         }

@@ -21,7 +21,7 @@ use crate::identity::Identity;
 use crate::options::Options;
 
 /// How long a download may make no progress, and how long a new binary may take to print its version.
-const STALL: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const ATTEMPTS: u32 = 3;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -61,8 +61,9 @@ pub(super) async fn stage(options: &Options, request: &Upgrade) -> Result<Option
     let (path, sha256) = (staged.clone(), request.sha256.clone());
     let verified = tokio::task::spawn_blocking(move || verify(&path, &sha256, &key, &signature)).await;
     verified.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    let version =
-        run(&staged, &["--version"]).await.map_err(|why| format!("the new binary does not run: {why}"))?;
+    let version = run(&staged, &["--version"])
+        .await
+        .map_err(|reason| format!("the new binary does not run: {reason}"))?;
     let version = version.strip_prefix("muster ").ok_or("the signed file is not a muster binary")?;
     // An agent without this command could not report the result.
     let capable = run(&staged, &["agent", "upgrade-keys", "--help"]).await;
@@ -94,24 +95,25 @@ fn signing_key(options: &Options, signature: &Signature) -> Result<PublicKey, St
 
 async fn download(options: &Options, request: &Upgrade, to: &Path) -> Result<(), Error> {
     let (_, joined) = Identity::read_joined(&options.identity)?;
-    let endpoint = Endpoint::new(&joined.connect_url)?.at(&format!("{DOWNLOAD_PATH}/{}", request.sha256));
+    let endpoint =
+        Endpoint::new(&joined.connect_url)?.with_path(&format!("{DOWNLOAD_PATH}/{}", request.sha256));
     let tls = crate::trust::client_config(&joined.trust_anchors)?;
     let get = Request::get(endpoint.target())
         .header(header::HOST, endpoint.authority())
         .header(header::USER_AGENT, crate::user_agent())
         .header(header::AUTHORIZATION, format!("Bearer {}", joined.host_token.expose()))
         .body(Full::default())?;
-    let mut connection = timeout(STALL, Connection::open(&endpoint, &tls)).await??;
-    let response = timeout(STALL, connection.send(&endpoint, get)).await??;
+    let mut connection = timeout(STALL_TIMEOUT, Connection::open(&endpoint, &tls)).await??;
+    let response = timeout(STALL_TIMEOUT, connection.send(&endpoint, get)).await??;
     if !response.status().is_success() {
         return Err(format!("{endpoint} returned {}", response.status()).into());
     }
     let file = tokio::fs::File::options().write(true).create_new(true).mode(0o600).open(to).await?;
     let mut file = tokio::io::BufWriter::with_capacity(1 << 20, file);
-    let (mut body, mut left) = (response.into_body(), request.size.min(MAX_BINARY));
-    while let Some(frame) = timeout(STALL, body.frame()).await? {
+    let (mut body, mut remaining) = (response.into_body(), request.size.min(MAX_BINARY));
+    while let Some(frame) = timeout(STALL_TIMEOUT, body.frame()).await? {
         let Ok(data) = frame?.into_data() else { continue };
-        left = left.checked_sub(data.len() as u64).ok_or("the binary is larger than announced")?;
+        remaining = remaining.checked_sub(data.len() as u64).ok_or("the binary is larger than announced")?;
         file.write_all(&data).await?;
     }
     file.flush().await?;
@@ -139,8 +141,8 @@ pub(super) async fn is_binary(path: PathBuf, request: &Upgrade) -> bool {
     matches!(actual, Ok(Ok(actual)) if actual == request.sha256)
 }
 
-/// The SHA-256 of a file. `also` sees its content.
-fn hash(path: &Path, mut also: impl FnMut(&[u8])) -> io::Result<String> {
+/// Returns the SHA-256 of a file, passing each chunk to `on_chunk`.
+fn hash(path: &Path, mut on_chunk: impl FnMut(&[u8])) -> io::Result<String> {
     let (mut file, mut digest, mut buffer) = (File::open(path)?, Sha256::new(), vec![0; 256 << 10]);
     loop {
         let count = file.read(&mut buffer)?;
@@ -148,7 +150,7 @@ fn hash(path: &Path, mut also: impl FnMut(&[u8])) -> io::Result<String> {
             return Ok(hex::encode(digest.finalize()));
         }
         digest.update(&buffer[..count]);
-        also(&buffer[..count]);
+        on_chunk(&buffer[..count]);
     }
 }
 
@@ -156,7 +158,8 @@ fn hash(path: &Path, mut also: impl FnMut(&[u8])) -> io::Result<String> {
 async fn run(program: &Path, arguments: &[&str]) -> Result<String, String> {
     let mut command = tokio::process::Command::new(program);
     let output =
-        timeout(STALL, command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).output()).await;
+        timeout(STALL_TIMEOUT, command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).output())
+            .await;
     let output = output.map_err(|_| "it hangs")?.map_err(|error| error.to_string())?;
     let first_line = |bytes: &[u8]| String::from_utf8_lossy(bytes).lines().next().unwrap_or("").to_owned();
     match output.status.success() {

@@ -19,16 +19,16 @@ use crate::run::{RunError, lock};
 /// Set in the environment of the agent on trial.
 const ON_TRIAL: &str = "MUSTER_AGENT_ON_TRIAL";
 /// How long the new agent must stay connected.
-const STABLE: Duration = Duration::from_secs(10);
+const STABLE_PERIOD: Duration = Duration::from_secs(10);
 /// How long it may take to stop.
-const STOP: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(100);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What the process does after [`settle`].
 pub(crate) enum Startup {
     /// Runs the agent, with the status of the last upgrade.
     Run(Option<UpgradeStatus>),
-    /// Exits: it was told to stop.
+    /// Exits, because shutdown was requested.
     Exit,
 }
 
@@ -104,7 +104,8 @@ async fn run_trial(
         () = shutdown => Err("the agent was stopped during the upgrade".to_owned()),
     };
     // An agent that connected and then hung does not stop when it is asked to.
-    let clean = stop(&mut child, pid, if connected.is_ok() { STOP } else { Duration::from_secs(2) }).await;
+    let clean =
+        stop(&mut child, pid, if connected.is_ok() { STOP_TIMEOUT } else { Duration::from_secs(2) }).await;
     connected?;
     if !clean {
         return Err("the new agent connected, but then stopped responding".to_owned());
@@ -114,17 +115,17 @@ async fn run_trial(
     Ok(())
 }
 
-/// Waits until the agent has been connected for [`STABLE`], on a connection that began within `limit`.
+/// Waits until the agent has been connected for `STABLE_PERIOD`, on a connection that started within `limit`.
 async fn until_stable(options: &Options, pid: i32, limit: Duration) -> Result<(), String> {
     let deadline = Instant::now() + limit;
     let mut connection: Option<(String, Instant)> = None;
     loop {
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
         let running = crate::status(options).ok().and_then(|it| it.running);
         let running = running.filter(|it| i64::from(it.pid) == i64::from(pid)).unwrap_or_default();
         connection = connection.filter(|(since, _)| running.online && *since == running.since);
         match &connection {
-            Some((_, began)) if began.elapsed() >= STABLE => return Ok(()),
+            Some((_, began)) if began.elapsed() >= STABLE_PERIOD => return Ok(()),
             Some(_) => {}
             None if Instant::now() >= deadline => {
                 let reason = running.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -142,7 +143,7 @@ async fn stop(child: &mut Child, pid: i32, limit: Duration) -> bool {
     }
     let clean = matches!(timeout(limit, child.wait()).await, Ok(Ok(status)) if status.success());
     let _ = killpg(Pid::from_raw(pid), Signal::SIGKILL);
-    let _ = timeout(STOP, child.wait()).await;
+    let _ = timeout(STOP_TIMEOUT, child.wait()).await;
     clean
 }
 
@@ -162,9 +163,9 @@ async fn recover(program: &Path, record: &Record) -> Result<(), String> {
         && start_time(*pid).as_ref() == Some(time)
     {
         let _ = killpg(Pid::from_raw(*pid), Signal::SIGKILL);
-        let deadline = Instant::now() + STOP;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         while start_time(*pid).is_some() && Instant::now() < deadline {
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     match stage::is_binary(program.to_owned(), &record.request).await {
@@ -173,7 +174,7 @@ async fn recover(program: &Path, record: &Record) -> Result<(), String> {
     }
 }
 
-/// Tells a process from a later one with the same ID: the boot, and field 22 of its `stat`.
+/// Distinguishes a process from a later one with the same PID, by the boot id and field 22 of its `stat`.
 fn start_time(pid: i32) -> Option<String> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let ticks = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?;

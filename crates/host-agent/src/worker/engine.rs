@@ -1,43 +1,43 @@
-//! The connection to the engine: made when it is needed, and made anew when the engine is another one. While there is
-//! none, everything about the engine is unknown, and nothing is concluded from that (R29).
+//! The engine connection, opened on demand and reopened when the engine changes. Without one, the engine's state is
+//! unknown and nothing is inferred (R29).
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use host_drivers::docker::events::{self, Hint};
-use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FilePlaces, Look, Observer};
+use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FileDirs, ObserveRequest, Observer};
 use host_drivers::files::Files;
-use host_drivers::hands::Hands;
+use host_drivers::hands::Drivers;
 use host_drivers::uploads::Uploads;
 use host_proto::DesiredState;
 use host_proto::id::HostId;
-use reconcile::{Actual, Trouble};
+use reconcile::{Actual, StepError};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::options::Options;
 use crate::registry::ServerRegistry;
 
-/// Makes connections, and keeps the present one.
+/// Opens engine connections and holds the current one.
 pub(crate) struct Engines {
     options: EngineOptions,
     files: Files,
     uploads: Uploads,
     registry: Arc<ServerRegistry>,
     hints: Option<mpsc::Sender<Hint>>,
-    present: Option<Present>,
+    connection: Option<EngineConnection>,
     /// For tasks that read logs.
     shared: watch::Sender<Option<Arc<Engine>>>,
     pub(crate) info: Option<EngineInfo>,
 }
 
-struct Present {
-    hands: Hands,
+struct EngineConnection {
+    drivers: Drivers,
     observer: Observer,
     watcher: JoinHandle<()>,
 }
 
-impl Drop for Present {
+impl Drop for EngineConnection {
     fn drop(&mut self) {
         self.watcher.abort();
     }
@@ -45,7 +45,7 @@ impl Drop for Present {
 
 impl Engines {
     pub(crate) fn new(options: &Options, host: HostId, shared: watch::Sender<Option<Arc<Engine>>>) -> Self {
-        let places = FilePlaces { files: options.files(), secrets: options.secrets() };
+        let places = FileDirs { files: options.files(), secrets: options.secrets() };
         let engine = EngineOptions {
             socket: PathBuf::from(&options.docker),
             host,
@@ -61,68 +61,75 @@ impl Engines {
             uploads,
             registry: Arc::new(ServerRegistry(options.identity.clone())),
             hints: None,
-            present: None,
+            connection: None,
             shared,
             info: None,
         }
     }
 
-    pub(crate) fn hint_to(&mut self, hints: mpsc::Sender<Hint>) {
+    pub(crate) fn set_hint_sender(&mut self, hints: mpsc::Sender<Hint>) {
         self.hints = Some(hints);
     }
 
-    /// The stream of events was opened anew: it may be another engine, with another version (R36).
+    /// Handles a reopened event stream, which may belong to another engine version (R36).
     pub(crate) fn reopened(&mut self) {
         self.info = None;
     }
 
-    /// What does steps; `None` while the engine does not answer.
-    pub(crate) fn hands(&self) -> Option<Hands> {
-        self.present.as_ref().map(|present| present.hands.clone())
+    /// Returns the drivers that execute steps, or `None` while the engine does not respond.
+    pub(crate) fn drivers(&self) -> Option<Drivers> {
+        self.connection.as_ref().map(|connection| connection.drivers.clone())
     }
 
-    /// Looks at everything, over a new connection when there is none.
-    pub(crate) async fn observe(&mut self, desired: Option<&Arc<DesiredState>>, look: &Look) -> Actual {
-        if let Err(trouble) = self.connect().await {
-            return Actual::unknown(&trouble.text);
+    /// Observes the host, connecting first if necessary.
+    pub(crate) async fn observe(
+        &mut self,
+        desired: Option<&Arc<DesiredState>>,
+        request: &ObserveRequest,
+    ) -> Actual {
+        if let Err(error) = self.connect().await {
+            return Actual::unknown(&error.text);
         }
-        let Some(present) = &mut self.present else { return Actual::unknown("not connected") };
-        let actual = present.hands.observe(&mut present.observer, desired, look).await;
+        let Some(connection) = &mut self.connection else { return Actual::unknown("not connected") };
+        let actual = connection.drivers.observe(&mut connection.observer, desired, request).await;
         if actual.containers.known().is_none() {
-            // The next look makes a new connection; the watcher opens its stream by itself until then.
+            // The next observation reconnects.
             self.info = None;
-            self.drop_present();
+            self.disconnect();
         }
         actual
     }
 
-    async fn connect(&mut self) -> Result<(), Trouble> {
-        if self.present.is_some() && self.info.is_some() {
+    async fn connect(&mut self) -> Result<(), StepError> {
+        if self.connection.is_some() && self.info.is_some() {
             return Ok(());
         }
         let engine = Engine::connect(self.options.clone()).await?.with_registry(self.registry.clone());
         self.info = Some(engine.info().await?);
         let engine = Arc::new(engine);
-        if let Some(present) = &mut self.present {
-            // The same watcher goes on; the engine behind it may speak another version now.
-            present.hands.engine = engine.clone();
-            present.observer = Observer::new(engine.clone());
+        if let Some(connection) = &mut self.connection {
+            // Keep the watcher, but the engine may have another API version.
+            connection.drivers.engine = engine.clone();
+            connection.observer = Observer::new(engine.clone());
         } else {
             self.files.prepare()?;
             let watcher = match &self.hints {
-                Some(hints) => tokio::spawn(events::watch(engine.clone(), hints.clone(), events::SILENCE)),
+                Some(hints) => {
+                    tokio::spawn(events::watch(engine.clone(), hints.clone(), events::IDLE_TIMEOUT))
+                }
                 None => tokio::spawn(std::future::ready(())),
             };
-            let hands =
-                Hands { engine: engine.clone(), files: self.files.clone(), uploads: self.uploads.clone() };
-            self.present = Some(Present { hands, observer: Observer::new(engine.clone()), watcher });
+            let drivers =
+                Drivers { engine: engine.clone(), files: self.files.clone(), uploads: self.uploads.clone() };
+            self.connection =
+                Some(EngineConnection { drivers, observer: Observer::new(engine.clone()), watcher });
         }
         self.shared.send_replace(Some(engine));
         Ok(())
     }
 
-    fn drop_present(&mut self) {
-        self.present = None;
+    fn disconnect(&mut self) {
+        self.connection = None;
         self.shared.send_replace(None);
     }
 }

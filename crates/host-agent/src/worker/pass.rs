@@ -1,97 +1,100 @@
-//! One pass: look, plan, begin what is to be done, phase by phase, and say how it ended.
+//! One reconcile pass: observe, plan, run the steps phase by phase, and report the result.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use host_drivers::docker::Look;
+use host_drivers::docker::ObserveRequest;
 use host_drivers::health::targets;
 use host_proto::desired::{DesiredState, Section};
 use host_proto::id::ReplicaId;
-use host_proto::limits::{LEFT_VOLUMES, TAKEN_BLOCKS};
+use host_proto::limits::{MAX_ORPHANED_VOLUMES, MAX_USED_SUBNETS};
 use host_proto::message::{HostLogLevel, HostLogSource, ToServer};
 use host_proto::report::{ItemResult, ItemState, ReplicaReport, ReplicaState};
-use reconcile::adoption::{take_blocks, with_unclaimed};
+use reconcile::adoption::{reserve_unclaimed_subnets, with_unclaimed};
 use reconcile::images::pull_name;
-use reconcile::report::{Sight, reports};
-use reconcile::{Actual, Allowed, Item, Memory, Phase, Plan, Run, Seen, Step, has_room, plan};
+use reconcile::report::{ReportContext, reports};
+use reconcile::{Actual, Allowed, Item, Observed, Phase, Plan, RetryState, Run, Step, has_capacity, plan};
 use tokio::task::AbortHandle;
 
-use super::{Done, LISTS_EVERY, Running, SWEEP_EVERY, Worker};
+use super::{ActivePass, GC_INTERVAL, PASSES_PER_LISTING, StepResult, Worker};
 use crate::handles::Snapshot;
-use crate::hostlog::{About, HostLog};
+use crate::hostlog::{HostLog, LogSubject};
 use crate::report::Pass;
 
-/// So many passes in a row that changed something begin at once.
-const RESTLESS: u32 = 20;
-/// An engine or a netd that does not answer is asked again after this.
-const SOON: Duration = Duration::from_secs(2);
-/// Those after them wait so long.
-const CALM: Duration = Duration::from_secs(2);
+/// Number of consecutive passes with changes that may start without delay.
+const MAX_IMMEDIATE_PASSES: u32 = 20;
+/// Retry delay if the engine or netd does not respond.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Delay between passes after `MAX_IMMEDIATE_PASSES` is exceeded.
+const THROTTLE_DELAY: Duration = Duration::from_secs(2);
 
 impl Worker {
-    /// Begins a pass. One that is under way is given up for it; its steps go on to their end.
+    /// Starts a pass. It supersedes the current one, whose running steps continue to completion.
     pub(super) async fn pass(&mut self) {
-        let began = self.parts.clock.now();
+        let started_at = self.parts.clock.now();
         self.passes += 1;
-        self.next_pass = began + self.every;
-        let mut look = std::mem::take(&mut self.look);
+        self.next_pass = started_at + self.interval;
+        let mut request = std::mem::take(&mut self.next_observation);
         self.ended.clear();
-        look.lists |= self.passes % LISTS_EVERY == 1;
-        // A list of many containers takes the engine longer than to make one more. What is planned from an old one is
-        // looked at afterwards, as all that is done is.
-        let (hurry, rested) = (std::mem::take(&mut self.hurry), std::mem::take(&mut self.rested));
-        look.recent = hurry && rested && !look.lists && look.suspects.is_empty();
-        let recent = look.recent;
-        let state = self.wanted.as_ref().map(|wanted| wanted.state.clone());
-        // The firewall follows from the state alone, so it need not wait for the look.
-        let observe = self.parts.engines.observe(state.as_ref(), &look);
+        request.refresh_lists |= self.passes % PASSES_PER_LISTING == 1;
+        // Listing many containers takes the engine longer than creating one, so reuse a current observation. Another
+        // pass verifies the result, as after any change.
+        let (new_state, observation_current) =
+            (std::mem::take(&mut self.new_state), std::mem::take(&mut self.observation_current));
+        request.reuse_containers =
+            new_state && observation_current && !request.refresh_lists && request.changed.is_empty();
+        let reuse_observation = request.reuse_containers;
+        let state = self.target.as_ref().map(|wanted| wanted.state.clone());
+        // The firewall depends only on the state, so it runs concurrently with the observation.
+        let observe = self.parts.engines.observe(state.as_ref(), &request);
         let (mut actual, firewall) = self.parts.net.firewall_during(state.as_deref(), observe).await;
-        self.take_in(&actual, look);
+        self.track_engine_status(&actual, request);
         let state = self.adopt(&mut actual).or(state);
         let now = self.parts.clock.now();
         self.crashes.observe(now, &actual);
-        self.ask_replicas(state.as_deref(), &actual).await;
+        self.update_probe_targets(state.as_deref(), &actual).await;
         actual.set_health(&self.prober.states().borrow());
-        let by_name = self.parts.engines.hands().is_some_and(|hands| hands.engine.picks_gateway_by_name());
+        let by_name =
+            self.parts.engines.drivers().is_some_and(|drivers| drivers.engine.picks_gateway_by_name());
         self.parts.net.observe(state.as_deref(), &actual, by_name).await;
-        self.give_up_pulls(state.as_deref());
-        let plan = self.decide(&actual);
-        let memory = &mut self.memory;
-        let busy = |item: &Item| plan.mentions(item);
-        memory.keep(busy);
+        self.cancel_unneeded_pulls(state.as_deref());
+        let plan = self.compute_plan(&actual);
+        let retries = &mut self.retries;
+        let is_mentioned = |item: &Item| plan.mentions(item);
+        retries.retain(is_mentioned);
         if !plan.is_idle() {
             tracing::debug!("{plan}");
         }
         let changed = !plan.is_idle();
-        self.run = Some(Running {
+        self.run = Some(ActivePass {
             run: Run::new(plan.clone()),
             plan,
             actual: Arc::new(actual),
             phase: 0,
-            began,
+            started_at,
             firewall,
             firewall_error: None,
             net_items: Vec::new(),
             changed,
-            recent,
+            reused_observation: reuse_observation,
         });
         self.publish();
         self.advance().await;
     }
 
-    /// Whether the engine answered, and what to do when it did not.
-    fn take_in(&mut self, actual: &Actual, look: Look) {
+    /// Tracks whether the engine responds, and schedules a retry if it does not.
+    fn track_engine_status(&mut self, actual: &Actual, request: ObserveRequest) {
         match &actual.containers {
-            Seen::Unknown(reason) => {
+            Observed::Unknown(reason) => {
                 if !std::mem::replace(&mut self.engine_down, true) {
-                    self.complain(&format!("the container engine is not responding: {reason}"));
+                    self.log_error(&format!("the container engine is not responding: {reason}"));
                 }
-                // What was to be looked at closely still is, and soon.
-                self.look = Look { lists: true, ..look };
-                self.next_pass = self.parts.clock.now() + SOON;
+                // Keep the pending inspections, and retry soon.
+                self.next_observation = ObserveRequest { refresh_lists: true, ..request };
+                self.next_pass = self.parts.clock.now() + RETRY_DELAY;
             }
-            Seen::Known(_) => {
+            Observed::Known(_) => {
                 if std::mem::replace(&mut self.engine_down, false) {
                     tracing::info!("the container engine is responding again");
                 }
@@ -99,14 +102,14 @@ impl Worker {
         }
     }
 
-    /// What nobody claims is served as long as it is there. The firewall follows in the next pass: it was open for more.
+    /// Keeps serving unclaimed replicas while their containers exist. The firewall is narrowed in the next pass.
     fn adopt(&mut self, actual: &mut Actual) -> Option<Arc<DesiredState>> {
-        let moving = moving(&self.ended, &self.memory);
-        let wanted = self.wanted.as_mut()?;
-        let unclaimed = wanted.told.unclaimed.as_ref()?;
-        let seen = actual.containers.known()?;
-        let adopted = with_unclaimed(&wanted.told.state, unclaimed, Some(seen), moving);
-        take_blocks(&adopted, &wanted.told.state, actual, TAKEN_BLOCKS);
+        let in_progress = step_in_progress(&self.ended, &self.retries);
+        let wanted = self.target.as_mut()?;
+        let unclaimed = wanted.received.unclaimed.as_ref()?;
+        let observed = actual.containers.known()?;
+        let adopted = with_unclaimed(&wanted.received.state, unclaimed, Some(observed), in_progress);
+        reserve_unclaimed_subnets(&adopted, &wanted.received.state, actual, MAX_USED_SUBNETS);
         wanted.unclaimed = adopted.unclaimed;
         if *wanted.state != adopted.state {
             wanted.state = Arc::new(adopted.state);
@@ -115,21 +118,21 @@ impl Worker {
         Some(wanted.state.clone())
     }
 
-    /// Those replicas whose check is the host's are asked by a task of its own.
-    async fn ask_replicas(&mut self, state: Option<&DesiredState>, actual: &Actual) {
+    /// Updates the prober with the replicas whose health checks the agent runs.
+    async fn update_probe_targets(&mut self, state: Option<&DesiredState>, actual: &Actual) {
         let Some(state) = state.filter(|_| actual.containers.known().is_some()) else { return };
         let targets = targets(state, actual);
-        if self.asked != targets {
-            self.asked.clone_from(&targets);
-            self.prober.ask(targets).await;
+        if self.probe_targets != targets {
+            self.probe_targets.clone_from(&targets);
+            self.prober.set_targets(targets).await;
         }
     }
 
-    /// Images that the state does not need any more are not waited for: their places are others'.
-    fn give_up_pulls(&self, state: Option<&DesiredState>) {
+    /// Cancels pulls of images that the state no longer needs, which frees their slots.
+    fn cancel_unneeded_pulls(&self, state: Option<&DesiredState>) {
         let Some(state) = state else { return };
         let needed = |image: &str| state.replicas.iter().any(|spec| pull_name(&spec.image) == image);
-        for (item, task) in self.under_way.values() {
+        for (item, task) in self.in_flight.values() {
             if let Item::Image(image) = item
                 && !needed(image)
             {
@@ -138,69 +141,74 @@ impl Worker {
         }
     }
 
-    fn decide(&self, actual: &Actual) -> Plan {
-        let Some(wanted) = &self.wanted else { return Plan::default() };
+    fn compute_plan(&self, actual: &Actual) -> Plan {
+        let Some(wanted) = &self.target else { return Plan::default() };
         let allowed = Allowed {
             fresh: wanted.fresh,
-            adopt: wanted.told.adopt || wanted.state.adopt,
+            adopt: wanted.received.adopt || wanted.state.adopt,
             removals: wanted.state.removals,
             unclaimed: wanted.unclaimed.clone(),
         };
-        plan(&wanted.state, actual, &allowed, &self.memory, self.parts.clock.now())
+        plan(&wanted.state, actual, &allowed, &self.retries, self.parts.clock.now())
     }
 
-    /// Begins what can begin, and goes from phase to phase (STATE-2). Nothing before the state is on the disk (STATE-3).
+    /// Starts the steps that are ready and advances through the phases (STATE-2). Nothing starts before the state is
+    /// cached (STATE-3).
     pub(super) async fn advance(&mut self) {
-        if self.kept.is_some() {
+        if self.cache_write.is_some() {
             return;
         }
         loop {
             let Some(running) = &mut self.run else { return };
             let Some(phase) = Self::phase(running) else { return self.finish() };
             loop {
-                let under_way = self.under_way.values().map(|(item, _)| item);
-                let Some(step) = running.run.next(phase, |item| has_room(under_way.clone(), item)) else {
+                let in_flight = self.in_flight.values().map(|(item, _)| item);
+                let Some(step) = running.run.next(phase, |item| has_capacity(in_flight.clone(), item)) else {
                     break;
                 };
                 let item = step.item.clone();
-                self.memory.begin(&item);
-                let task = begin(&mut self.steps, &self.parts, self.wanted.as_ref(), step);
-                self.under_way.insert(task.id(), (item, task));
+                self.retries.begin(&item);
+                let task = spawn_step(&mut self.steps, &self.parts, self.target.as_ref(), step);
+                self.in_flight.insert(task.id(), (item, task));
             }
-            if !running.run.is_over(phase) {
+            if !running.run.is_finished(phase) {
                 return;
             }
             running.phase += 1;
             match phase {
-                Phase::Networks => self.firewall(),
-                Phase::Files => self.lead_away().await,
+                Phase::Networks => self.check_firewall(),
+                Phase::Files => self.withdraw_traffic().await,
                 Phase::Replicas => self.serve().await,
                 Phase::Volumes | Phase::Cleanup => {}
             }
         }
     }
 
-    /// R34: before anything is attached. Without it nothing goes on: a container would stand open.
-    fn firewall(&mut self) {
+    /// The firewall must be in place before any container is attached (R34). If it is not, the pass ends, because
+    /// containers would be exposed.
+    fn check_firewall(&mut self) {
         let Some(running) = &mut self.run else { return };
         match std::mem::replace(&mut running.firewall, Ok(Vec::new())) {
             Ok(items) => running.net_items.extend(items),
             Err(error) => {
                 running.phase = Phase::ALL.len();
                 running.firewall_error = Some(error.clone());
-                self.complain(&format!("cannot apply firewall rules, so no containers are started: {error}"));
+                self.log_error(&format!(
+                    "cannot apply firewall rules, so no containers are started: {error}"
+                ));
             }
         }
     }
 
-    /// A host that was away may be told that a replica goes without ever having been told that another took its place.
-    async fn lead_away(&mut self) {
+    /// Updates routes before stopping replicas: a host that was offline can receive a replica's removal without ever
+    /// having received its replacement.
+    async fn withdraw_traffic(&mut self) {
         let stops = self.run.as_ref().is_some_and(|running| running.plan.stops_any());
-        let Some(state) = self.wanted.as_ref().map(|wanted| wanted.state.clone()) else { return };
+        let Some(state) = self.target.as_ref().map(|wanted| wanted.state.clone()) else { return };
         // A replica may need a service on another host as soon as it starts.
         let needs_mesh = state.mesh.is_some() && self.run.as_ref().is_some_and(|running| running.changed);
         if stops || needs_mesh {
-            self.parts.net.lead_away(&state).await;
+            self.parts.net.withdraw_traffic(&state).await;
         }
         if stops {
             self.parts.net.forget_former_backends(&state).await;
@@ -208,80 +216,81 @@ impl Worker {
     }
 
     async fn serve(&mut self) {
-        let Some(state) = self.wanted.as_ref().map(|wanted| wanted.state.clone()) else { return };
+        let Some(state) = self.target.as_ref().map(|wanted| wanted.state.clone()) else { return };
         let items = self.parts.net.serve(&state).await;
-        self.tell_ports(&items);
-        if self.parts.net.down.is_some() {
-            self.next_pass = self.next_pass.min(self.parts.clock.now() + SOON);
+        self.log_port_errors(&items);
+        if self.parts.net.last_error.is_some() {
+            self.next_pass = self.next_pass.min(self.parts.clock.now() + RETRY_DELAY);
         }
         if let Some(running) = &mut self.run {
             running.net_items.extend(items);
         }
     }
 
-    /// What cannot be carried stands in the host's log once, until it is another.
-    fn tell_ports(&mut self, items: &[ItemResult]) {
+    /// Logs each port error once, until it changes.
+    fn log_port_errors(&mut self, items: &[ItemResult]) {
         let is_bad = |it: &&ItemResult| matches!(it.state, ItemState::Failed | ItemState::Refused);
-        let bad: BTreeSet<String> = items.iter().filter(is_bad).map(in_words).collect();
+        let bad: BTreeSet<String> = items.iter().filter(is_bad).map(describe_item).collect();
         for text in bad.difference(&self.bad_ports) {
             tracing::warn!("{text}");
-            self.parts.log.push(HostLogLevel::Error, HostLogSource::Net, About::default(), text);
+            self.parts.log.push(HostLogLevel::Error, HostLogSource::Net, LogSubject::default(), text);
         }
         self.bad_ports = bad;
     }
 
-    /// Everything of the plan ended. When it changed something, another look says whether all is well.
+    /// Ends the pass. If it changed something, another pass verifies the result.
     fn finish(&mut self) {
         self.publish();
         let Some(running) = self.run.take() else { return };
         let now = self.parts.clock.now();
-        let took = now.since(running.began);
-        self.parts.seen.send_modify(|snapshot| {
+        let elapsed = now.since(running.started_at);
+        self.parts.snapshot.send_modify(|snapshot| {
             snapshot.reconciles += 1;
             snapshot.reconciles_with_changes += u64::from(running.changed);
-            snapshot.reconcile_last_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+            snapshot.reconcile_last_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         });
-        if running.recent {
+        if running.reused_observation {
             self.due = true;
             return;
         }
         if running.changed && running.firewall_error.is_none() {
-            // A plan that is never done, by a fault of ours or of the engine's, must not keep the host busy.
-            self.restless += 1;
-            if self.restless > RESTLESS {
-                self.next_pass = now + CALM;
+            // A plan that never converges, due to a bug here or in the engine, must not keep the host busy.
+            self.changing_passes += 1;
+            if self.changing_passes > MAX_IMMEDIATE_PASSES {
+                self.next_pass = now + THROTTLE_DELAY;
             } else {
                 self.due = true;
             }
             return;
         }
-        self.restless = 0;
+        self.changing_passes = 0;
         if !self.ended.is_empty() {
-            // The look is older than what became of them.
+            // The observation predates the end of these steps.
             self.due = true;
         } else if self.steps.is_empty() {
-            self.rested = running.actual.containers.known().is_some();
-            self.settled(running);
+            self.observation_current = running.actual.containers.known().is_some();
+            self.report_settled(running);
         }
     }
 
-    /// Nothing begins any more: how it stands is told.
-    fn settled(&mut self, running: Running) {
-        let Some(wanted) = &self.wanted else { return };
+    /// Reports the result once no steps are left.
+    fn report_settled(&mut self, running: ActivePass) {
+        let Some(wanted) = &self.target else { return };
         let now = self.parts.clock.now();
-        let mut items = running.plan.items(&self.memory, now);
+        let mut items = running.plan.items(&self.retries, now);
         items.extend(running.net_items);
-        self.parts.status.applied(items.iter().map(in_words).collect(), wanted.state.replicas.len());
+        self.parts.status.applied(items.iter().map(describe_item).collect(), wanted.state.replicas.len());
         let engine_error = match &running.actual.containers {
-            Seen::Known(_) => None,
-            Seen::Unknown(reason) => Some(reason.clone()),
+            Observed::Known(_) => None,
+            Observed::Unknown(reason) => Some(reason.clone()),
         };
-        let left_volumes = reconcile::volumes::left(&wanted.told.state, &running.actual, LEFT_VOLUMES);
+        let orphaned_volumes =
+            reconcile::volumes::orphaned(&wanted.received.state, &running.actual, MAX_ORPHANED_VOLUMES);
         let failed: Vec<Section> = items.iter().map(|item| item.section).collect();
         let state = wanted.state.clone();
-        self.parts.seen.send_modify(|snapshot| snapshot.from_cache = !wanted.fresh);
+        self.parts.snapshot.send_modify(|snapshot| snapshot.from_cache = !wanted.fresh);
         if engine_error.is_none() {
-            self.parts.seen.send_modify(|snapshot| {
+            self.parts.snapshot.send_modify(|snapshot| {
                 snapshot.sections = state.section_hashes.clone();
                 snapshot.sections.retain(|section, _| !failed.contains(section));
             });
@@ -289,61 +298,61 @@ impl Worker {
         if !wanted.fresh {
             return;
         }
-        self.keep_images();
+        self.maintain_images();
         let pass = Pass {
             state: &state,
             items,
             engine_error,
             firewall_error: running.firewall_error,
-            netd_error: self.parts.net.down.clone(),
+            netd_error: self.parts.net.last_error.clone(),
             refused_removals: running.plan.refused.any(),
             selftest: self.parts.net.selftest.clone(),
-            blocks: running.actual.taken.known().cloned(),
-            left_volumes,
+            blocks: running.actual.used_subnets.known().cloned(),
+            orphaned_volumes,
             inventory: reconcile::takeover::inventory(&state, &running.actual),
-            duration_ms: u64::try_from(now.since(self.since).as_millis()).unwrap_or(u64::MAX),
+            duration_ms: u64::try_from(now.since(self.state_received_at).as_millis()).unwrap_or(u64::MAX),
         };
         if let Some(applied) = self.reporter.applied(pass) {
-            self.say(ToServer::StateApplied(applied));
+            self.send_if_online(ToServer::StateApplied(applied));
         }
     }
 
-    /// What runs is written down, and every now and then images that nobody needs make room (R43).
-    fn keep_images(&mut self) {
+    /// Records image usage, and periodically removes unused images (R43).
+    fn maintain_images(&mut self) {
         let now = self.parts.clock.now();
         let due = now >= self.next_sweep;
-        let Some(hands) = self.parts.engines.hands() else { return };
+        let Some(drivers) = self.parts.engines.drivers() else { return };
         if due {
-            self.next_sweep = now + SWEEP_EVERY;
+            self.next_sweep = now + GC_INTERVAL;
         }
         let collector = self.parts.collector.clone();
         tokio::spawn(async move {
-            collector.note().await;
+            collector.record_usage().await;
             if due {
-                collector.collect(&hands.engine, |gc| gc).await;
+                collector.collect(&drivers.engine, |gc| gc).await;
             }
         });
     }
 
-    /// Lets others see what was seen, and tells the server what changed.
+    /// Publishes the snapshot and reports replica changes to the server.
     fn publish(&mut self) {
         let Some(running) = &self.run else { return };
-        let desired = self.wanted.as_ref().map(|wanted| wanted.state.as_ref());
-        let sight = Sight {
+        let desired = self.target.as_ref().map(|wanted| wanted.state.as_ref());
+        let context = ReportContext {
             desired,
             actual: &running.actual,
             plan: &running.plan,
-            memory: &self.memory,
+            retries: &self.retries,
             crashes: &self.crashes,
             now: self.parts.clock.now(),
         };
-        let mut seen = reports(&sight);
-        // What a container printed last goes to the server, and from there to people and into its database. The secrets of
-        // one that the state does not list are not known to an agent that began after it was dropped.
-        let wanted: BTreeSet<&ReplicaId> =
+        let mut observed = reports(&context);
+        // Trailing log lines are displayed and stored by the server, so they must be masked. An agent that started
+        // after a replica was unlisted does not know its secrets, so those lines are dropped.
+        let listed: BTreeSet<&ReplicaId> =
             desired.iter().flat_map(|state| &state.replicas).map(|spec| &spec.replica_id).collect();
-        for report in seen.iter_mut().flatten() {
-            if !wanted.contains(&report.replica_id) {
+        for report in observed.iter_mut().flatten() {
+            if !listed.contains(&report.replica_id) {
                 report.last_log_lines.clear();
             }
             // An error may be what a health check printed.
@@ -351,61 +360,69 @@ impl Worker {
                 *text = self.parts.log.masked(text);
             }
         }
-        self.ill = tell_ill(&self.parts.log, desired, seen.as_deref().unwrap_or_default(), &self.ill);
-        let moving = moving(&self.ended, &self.memory);
-        if let Some(reports) = &seen
+        self.unhealthy = log_newly_unhealthy(
+            &self.parts.log,
+            desired,
+            observed.as_deref().unwrap_or_default(),
+            &self.unhealthy,
+        );
+        let in_progress = step_in_progress(&self.ended, &self.retries);
+        if let Some(reports) = &observed
             && self.online
-            && let Some(status) = self.reporter.changes(reports, &moving)
+            && let Some(status) = self.reporter.changes(reports, &in_progress)
         {
-            self.say(ToServer::ReplicaStatus(status));
+            self.send_if_online(ToServer::ReplicaStatus(status));
         }
-        let reported = |id: &ReplicaId| seen.iter().flatten().any(|report| report.replica_id == *id);
-        let unlisted = self.reporter.known().any(|id| !reported(id) && moving(id));
+        let reported = |id: &ReplicaId| observed.iter().flatten().any(|report| report.replica_id == *id);
+        let unlisted = self.reporter.known().any(|id| !reported(id) && in_progress(id));
         let info = self.parts.engines.info.clone();
         let actual = running.actual.clone();
-        self.parts.seen.send_modify(|snapshot| {
-            snapshot.moving = unlisted;
-            snapshot.desired = self.wanted.as_ref().map(|it| it.state.clone());
-            see(snapshot, seen, info);
+        self.parts.snapshot.send_modify(|snapshot| {
+            snapshot.in_progress = unlisted;
+            snapshot.desired = self.target.as_ref().map(|it| it.state.clone());
+            update_snapshot(snapshot, observed, info);
             snapshot.actual = Some(actual);
         });
     }
 }
 
-/// Whether what was seen of a replica may not be so any more: a step for it is under way, or ended after the look.
-fn moving<'a>(ended: &'a BTreeSet<ReplicaId>, memory: &'a Memory) -> impl Fn(&ReplicaId) -> bool + 'a {
-    |id| ended.contains(id) || memory.is_busy(&Item::Replica(id.clone()))
+/// Whether a replica's observation may be stale: its step is running, or ended after the observation started.
+fn step_in_progress<'a>(
+    ended: &'a BTreeSet<ReplicaId>,
+    retries: &'a RetryState,
+) -> impl Fn(&ReplicaId) -> bool + 'a {
+    |id| ended.contains(id) || retries.is_busy(&Item::Replica(id.clone()))
 }
 
-/// Says of replicas whose health checks fail, and did not before, that they do. All whose do.
-fn tell_ill(
+/// Logs the replicas that became unhealthy, and returns all unhealthy ones.
+fn log_newly_unhealthy(
     log: &HostLog,
     desired: Option<&DesiredState>,
-    seen: &[ReplicaReport],
+    observed: &[ReplicaReport],
     before: &BTreeSet<ReplicaId>,
 ) -> BTreeSet<ReplicaId> {
-    let mut ill = BTreeSet::new();
-    for report in seen.iter().filter(|report| report.state == ReplicaState::Unhealthy) {
+    let mut unhealthy = BTreeSet::new();
+    for report in observed.iter().filter(|report| report.state == ReplicaState::Unhealthy) {
         let id = &report.replica_id;
-        ill.insert(id.clone());
+        unhealthy.insert(id.clone());
         if !before.contains(id) {
             let spec = desired.iter().flat_map(|state| &state.replicas).find(|spec| spec.replica_id == *id);
             let name = spec.map_or(id.as_str(), |spec| spec.name.as_str());
-            let why = report.last_error.as_deref().unwrap_or("its health check is failing");
-            let about = About { replica: Some(id.clone()), release: None };
-            let text = format!("{name}: unhealthy: {why}");
-            log.push(HostLogLevel::Error, HostLogSource::Replica, about, &text);
+            let reason = report.last_error.as_deref().unwrap_or("its health check is failing");
+            let subject = LogSubject { replica: Some(id.clone()), release: None };
+            let text = format!("{name}: unhealthy: {reason}");
+            log.push(HostLogLevel::Error, HostLogSource::Replica, subject, &text);
         }
     }
-    ill
+    unhealthy
 }
 
-fn see(
+fn update_snapshot(
     snapshot: &mut Snapshot,
     replicas: Option<Vec<ReplicaReport>>,
     info: Option<host_drivers::docker::EngineInfo>,
 ) {
-    snapshot.looked = true;
+    snapshot.observed = true;
     snapshot.replicas = replicas.map(|mut replicas| {
         replicas.retain(|replica| replica.state != ReplicaState::Removed);
         replicas
@@ -414,35 +431,35 @@ fn see(
     snapshot.containers = info.map(|info| info.containers).unwrap_or_default();
 }
 
-/// Does a step in a task of its own.
-fn begin(
-    steps: &mut tokio::task::JoinSet<Done>,
+/// Runs a step in its own task.
+fn spawn_step(
+    steps: &mut tokio::task::JoinSet<StepResult>,
     parts: &super::Parts,
-    wanted: Option<&super::Wanted>,
+    wanted: Option<&super::TargetState>,
     step: Step,
 ) -> AbortHandle {
-    let (hands, collector) = (parts.engines.hands(), parts.collector.clone());
+    let (drivers, collector) = (parts.engines.drivers(), parts.collector.clone());
     let state = wanted.map(|wanted| wanted.state.clone());
-    let words = step.actions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let description = step.actions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     steps.spawn(async move {
-        let result = match (hands, &state) {
-            (Some(hands), Some(state)) => {
-                let work = hands.carry_out(&step, state);
+        let result = match (drivers, &state) {
+            (Some(drivers), Some(state)) => {
+                let work = drivers.execute(&step, state);
                 match &step.item {
-                    Item::Image(name) => collector.pulling(&hands.engine, (name, state), work).await,
+                    Item::Image(name) => collector.track_pull(&drivers.engine, (name, state), work).await,
                     _ => work.await,
                 }
             }
-            _ => Err(reconcile::Trouble {
+            _ => Err(reconcile::StepError {
                 text: "the engine is not responding".to_owned(),
-                kind: reconcile::TroubleKind::Unavailable,
+                kind: reconcile::StepErrorKind::Unavailable,
             }),
         };
-        Done { item: step.item, title: step.title, words, result }
+        StepResult { item: step.item, title: step.title, description, result }
     })
 }
 
-/// `port 8080/tcp: address already in use`.
-fn in_words(item: &ItemResult) -> String {
+/// Formats an item, such as `port 8080/tcp: address already in use`.
+fn describe_item(item: &ItemResult) -> String {
     format!("{}: {}", item.name, item.error.as_deref().unwrap_or("not in the desired state"))
 }

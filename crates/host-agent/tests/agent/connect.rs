@@ -1,15 +1,15 @@
-//! What a host says once it connects, and what is on its disk by then.
+//! What a host sends after connecting, and what it has persisted by then.
 
 use host_proto::frame::Frame;
 use host_proto::message::{Ping, TokenRotate};
 use host_proto::report::Outcome;
 use host_proto::{Secret, ToAgent, ToServer};
-use testkit::{opcode, soon, until};
+use testkit::{opcode, until, with_deadline};
 
-use crate::world::{Agent, Conversation, World};
+use crate::world::{Agent, ServerConnection, World};
 
 #[tokio::test]
-async fn connect_1_connect_3_a_host_shows_its_token_and_says_who_it_is() {
+async fn connect_1_connect_3_host_sends_its_token_and_identity() {
     let world = World::new().await;
     let agent = Agent::start(world.joined());
     let mut peer = world.server.accept().await;
@@ -31,44 +31,44 @@ async fn connect_1_connect_3_a_host_shows_its_token_and_says_who_it_is() {
 }
 
 #[tokio::test]
-async fn state_3_the_secret_and_the_state_are_on_the_disk_and_shown_after_a_restart() {
+async fn state_3_secret_and_state_are_persisted_and_presented_after_a_restart() {
     let world = World::new().await;
     let options = world.joined();
     let agent = Agent::start(options.clone());
-    let mut server = Conversation::begin(&world).await;
-    server.welcome("secret-1").await;
+    let mut server = ServerConnection::accept(&world).await;
+    server.send_hello_ack("secret-1").await;
     until("the secret", || world.on_disk().session_secret == Some(Secret::new("secret-1"))).await;
-    server.desired(7).await;
-    let applied = server.hears("the result", |frame| match &frame.body {
+    server.send_state(7).await;
+    let applied = server.wait_for("the result", |frame| match &frame.body {
         ToServer::StateApplied(applied) => Some((applied.clone(), options.cache().exists())),
         _ => None,
     });
-    let (applied, kept) = applied.await;
+    let (applied, cached) = applied.await;
     assert_eq!((applied.generation, applied.result), (7, Outcome::Failed), "no engine answers");
-    assert!(kept, "it was worked on before it was on the disk");
+    assert!(cached, "it was worked on before it was on the disk");
     agent.stop().await;
 
     let agent = Agent::start(options);
-    let again = Conversation::begin(&world).await;
-    assert_eq!((again.hello.epoch.as_deref(), again.hello.generation), (Some("epoch-1"), 7));
-    assert_eq!(again.hello.identity.session_secret_prev, Some(Secret::new("secret-1")));
-    assert!(again.hello.from_cache);
-    drop(again);
+    let reconnected = ServerConnection::accept(&world).await;
+    assert_eq!((reconnected.hello.epoch.as_deref(), reconnected.hello.generation), (Some("epoch-1"), 7));
+    assert_eq!(reconnected.hello.identity.session_secret_prev, Some(Secret::new("secret-1")));
+    assert!(reconnected.hello.from_cache);
+    drop(reconnected);
     agent.stop().await;
 }
 
 #[tokio::test]
-async fn state_12_a_damaged_cache_is_set_aside_and_the_host_says_that_it_has_nothing() {
+async fn state_12_corrupt_cache_is_quarantined_and_hello_reports_no_state() {
     let world = World::new().await;
     let options = world.joined();
     std::fs::create_dir_all(&options.data_dir).unwrap();
     std::fs::write(options.cache(), b"nonsense").unwrap();
     let agent = Agent::start(options.clone());
-    let mut server = Conversation::begin(&world).await;
+    let mut server = ServerConnection::accept(&world).await;
     assert_eq!((server.hello.epoch.as_deref(), server.hello.generation), (None, 0));
     assert!(options.data_dir.join("state.cache.bad").exists());
-    server.welcome("secret-1").await;
-    let tail = server.hears("the host's own lines", |frame| match &frame.body {
+    server.send_hello_ack("secret-1").await;
+    let tail = server.wait_for("the host's own lines", |frame| match &frame.body {
         ToServer::HostLogsTail(tail) => Some(tail.clone()),
         _ => None,
     });
@@ -82,14 +82,14 @@ async fn state_12_a_damaged_cache_is_set_aside_and_the_host_says_that_it_has_not
 }
 
 #[tokio::test]
-async fn token_3_a_new_token_is_on_the_disk_before_it_is_confirmed() {
+async fn token_3_new_token_is_persisted_before_it_is_confirmed() {
     let world = World::new().await;
     let agent = Agent::start(world.joined());
-    let mut server = Conversation::begin(&world).await;
-    server.welcome("secret-1").await;
+    let mut server = ServerConnection::accept(&world).await;
+    server.send_hello_ack("secret-1").await;
     let rotate = TokenRotate { host_token: Secret::new("mst_host_second"), grace_ms: 600_000 };
-    server.say_frame(Frame::asking("msg_1", ToAgent::TokenRotate(rotate))).await;
-    let confirmed = server.hears("the confirmation", |frame| match &frame.body {
+    server.send_frame(Frame::request("msg_1", ToAgent::TokenRotate(rotate))).await;
+    let confirmed = server.wait_for("the confirmation", |frame| match &frame.body {
         ToServer::TokenRotated(rotated) => Some((frame.re.clone(), rotated.ok, world.on_disk())),
         _ => None,
     });
@@ -105,14 +105,17 @@ async fn token_3_a_new_token_is_on_the_disk_before_it_is_confirmed() {
 }
 
 #[tokio::test]
-async fn connect_2_connect_8_a_false_server_learns_nothing_and_an_unknown_token_forgets_nothing() {
+async fn connect_2_connect_8_untrusted_server_gets_no_token_and_a_401_keeps_it() {
     let world = World::new().await;
     let options = world.joined();
     let impostor = testkit::Authority::new("Somebody else").server_config(&["localhost"]);
     let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(impostor));
     let agent = Agent::start(options.clone());
     let stream = world.server.accept_tcp().await;
-    assert!(soon("the end of the handshake", acceptor.accept(stream)).await.is_err(), "it trusts anybody");
+    assert!(
+        with_deadline("the end of the handshake", acceptor.accept(stream)).await.is_err(),
+        "it trusts anybody"
+    );
     let mut peer = world.server.accept().await;
     let request = peer.request().await;
     assert_eq!(request.header("authorization"), Some("Bearer mst_host_first"));
@@ -129,13 +132,13 @@ async fn connect_2_connect_8_a_false_server_learns_nothing_and_an_unknown_token_
 }
 
 #[tokio::test]
-async fn a_ping_is_answered_by_the_task_that_reconciles() {
+async fn ping_is_answered_by_the_reconcile_task() {
     let world = World::new().await;
     let agent = Agent::start(world.joined());
-    let mut server = Conversation::begin(&world).await;
-    server.welcome("secret-1").await;
-    server.say(ToAgent::Ping(Ping { seq: 9, t_us: 7 })).await;
-    let pong = server.hears("the answer", |frame| match &frame.body {
+    let mut server = ServerConnection::accept(&world).await;
+    server.send_hello_ack("secret-1").await;
+    server.send(ToAgent::Ping(Ping { seq: 9, t_us: 7 })).await;
+    let pong = server.wait_for("the answer", |frame| match &frame.body {
         ToServer::Pong(pong) => Some(*pong),
         _ => None,
     });
@@ -147,18 +150,19 @@ async fn a_ping_is_answered_by_the_task_that_reconciles() {
 }
 
 #[tokio::test]
-async fn req_8_counters_go_out_and_a_stopped_agent_says_goodbye() {
+async fn req_8_sends_metrics_and_goodbye_on_shutdown() {
     let world = World::new().await;
     let agent = Agent::start(world.joined());
-    let mut server = Conversation::begin(&world).await;
-    server.welcome("secret-1").await;
-    let metrics = server.hears("counters", |frame| match &frame.body {
+    let mut server = ServerConnection::accept(&world).await;
+    server.send_hello_ack("secret-1").await;
+    let metrics = server.wait_for("counters", |frame| match &frame.body {
         ToServer::Metrics(metrics) => Some(metrics.clone()),
         _ => None,
     });
     let metrics = metrics.await;
     assert!(metrics.host.mem_total_bytes > 0 && !metrics.engine.up);
-    let goodbye = server.hears("goodbye", |frame| matches!(frame.body, ToServer::Goodbye(_)).then_some(()));
+    let goodbye =
+        server.wait_for("goodbye", |frame| matches!(frame.body, ToServer::Goodbye(_)).then_some(()));
     let ((), ()) = tokio::join!(goodbye, async { agent.stop().await });
 }
 
@@ -167,7 +171,7 @@ async fn two_agents_do_not_share_a_host() {
     let world = World::new().await;
     let options = world.joined();
     let first = Agent::start(options.clone());
-    let _server = Conversation::begin(&world).await;
+    let _server = ServerConnection::accept(&world).await;
     let second = host_agent::run(options, std::future::pending()).await;
     assert!(matches!(second, Err(host_agent::RunError::Running { .. })), "{second:?}");
     first.stop().await;

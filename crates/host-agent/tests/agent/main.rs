@@ -1,5 +1,5 @@
-//! The agent against a scripted control plane: what goes over the wire, and what is on the disk at each moment. There is
-//! no container engine here and no firewall: those are tried in `host-drivers` and in the lab.
+//! Tests the agent against a scripted control plane: the messages that it sends and the files that it writes. The
+//! container engine and the firewall are tested in `host-drivers` and in the lab.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

@@ -1,35 +1,35 @@
-//! A machine in a folder, and a control plane that says what a test lets it say.
+//! Test fixture: a host in a temporary directory and a scripted control plane.
 
 use host_agent::{Identity, JoinOptions, Joined, Options};
 use host_proto::frame::Frame;
-use host_proto::join::{JoinAnswer, MeshAddress, RegistryAddress, TrustAnchor};
+use host_proto::join::{JoinResponse, MeshAddress, RegistryAddress, TrustAnchor};
 use host_proto::message::{Hello, HelloAck, ProtocolVersion};
 use host_proto::{DesiredState, Secret, ToAgent, ToServer};
-use testkit::{Authority, FakeServer, Peer, opcode, soon};
+use testkit::{Authority, FakeServer, Peer, opcode, with_deadline};
 
 pub(crate) struct World {
-    pub(crate) folder: tempfile::TempDir,
-    pub(crate) authority: Authority,
+    pub(crate) dir: tempfile::TempDir,
+    pub(crate) cert_authority: Authority,
     pub(crate) server: FakeServer,
 }
 
 impl World {
     pub(crate) async fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("machine-id"), "machine-1\n").unwrap();
-        let authority = Authority::new("Test control plane");
-        let server = FakeServer::tls(authority.server_config(&["localhost"])).await;
-        Self { folder, authority, server }
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("machine-id"), "machine-1\n").unwrap();
+        let cert_authority = Authority::new("Test control plane");
+        let server = FakeServer::tls(cert_authority.server_config(&["localhost"])).await;
+        Self { dir, cert_authority, server }
     }
 
     pub(crate) fn options(&self) -> Options {
-        let at = |name: &str| self.folder.path().join(name);
+        let path = |name: &str| self.dir.path().join(name);
         Options {
-            identity: at("etc/agent.json"),
-            data_dir: at("data"),
-            run_dir: at("run"),
-            docker: at("no-engine.sock"),
-            machine_id: at("machine-id"),
+            identity: path("etc/agent.json"),
+            data_dir: path("data"),
+            run_dir: path("run"),
+            docker: path("no-engine.sock"),
+            machine_id: path("machine-id"),
             nft: vec!["/bin/true".to_owned()],
             ..Options::default()
         }
@@ -40,7 +40,7 @@ impl World {
     }
 
     pub(crate) fn ca(&self) -> TrustAnchor {
-        TrustAnchor::Ca { pem: self.authority.pem() }
+        TrustAnchor::Ca { pem: self.cert_authority.pem() }
     }
 
     pub(crate) fn join(&self, trust: TrustAnchor) -> JoinOptions {
@@ -53,8 +53,8 @@ impl World {
         }
     }
 
-    pub(crate) fn answer(&self) -> JoinAnswer {
-        JoinAnswer {
+    pub(crate) fn join_response(&self) -> JoinResponse {
+        JoinResponse {
             host_id: "hst_1".parse().unwrap(),
             name: "berlin".to_owned(),
             host_token: Secret::new("mst_host_first"),
@@ -70,22 +70,22 @@ impl World {
         }
     }
 
-    /// A machine that joined already.
+    /// Writes the identity of a joined host and returns its options.
     pub(crate) fn joined(&self) -> Options {
         let options = self.options();
         let mut identity = Identity::generate().unwrap();
-        identity.join(self.answer());
+        identity.join(self.join_response());
         identity.write(&options.identity).unwrap();
         options
     }
 
-    /// What is on the disk now.
+    /// Reads the stored identity.
     pub(crate) fn on_disk(&self) -> Joined {
         Identity::read_joined(&self.options().identity).unwrap().1
     }
 }
 
-/// Runs an agent beside the test; it ends with it.
+/// An agent running in a background task.
 pub(crate) struct Agent {
     stop: Option<tokio::sync::oneshot::Sender<()>>,
     task: tokio::task::JoinHandle<Result<(), host_agent::RunError>>,
@@ -102,34 +102,34 @@ impl Agent {
 
     pub(crate) async fn stop(mut self) {
         drop(self.stop.take());
-        soon("the end of the agent", self.task).await.unwrap().unwrap();
+        with_deadline("the end of the agent", self.task).await.unwrap().unwrap();
     }
 }
 
 /// The control plane's end of one connection.
-pub(crate) struct Conversation {
+pub(crate) struct ServerConnection {
     pub(crate) peer: Peer,
     pub(crate) hello: Hello,
 }
 
-impl Conversation {
-    /// Takes the handshake and the hello.
-    pub(crate) async fn begin(world: &World) -> Self {
+impl ServerConnection {
+    /// Accepts the handshake and reads `hello`.
+    pub(crate) async fn accept(world: &World) -> Self {
         let mut peer = world.server.accept().await;
         peer.upgrade().await;
-        let ToServer::Hello(hello) = text(&mut peer).await.body else { panic!("no hello") };
+        let ToServer::Hello(hello) = next_message(&mut peer).await.body else { panic!("no hello") };
         Self { peer, hello: *hello }
     }
 
-    pub(crate) async fn say(&mut self, body: ToAgent) {
-        self.say_frame(Frame::plain(body)).await;
+    pub(crate) async fn send(&mut self, body: ToAgent) {
+        self.send_frame(Frame::notification(body)).await;
     }
 
-    pub(crate) async fn say_frame(&mut self, frame: Frame<ToAgent>) {
+    pub(crate) async fn send_frame(&mut self, frame: Frame<ToAgent>) {
         self.peer.send_frame(opcode::TEXT, frame.encode().unwrap().as_bytes()).await;
     }
 
-    pub(crate) async fn welcome(&mut self, secret: &str) {
+    pub(crate) async fn send_hello_ack(&mut self, secret: &str) {
         let ack = HelloAck {
             session_id: "ses_1".parse().unwrap(),
             session_secret: Secret::new(secret),
@@ -141,19 +141,23 @@ impl Conversation {
             reconnect_spread_ms: 0,
             notice: None,
         };
-        self.say(ToAgent::HelloAck(ack)).await;
+        self.send(ToAgent::HelloAck(ack)).await;
     }
 
-    pub(crate) async fn desired(&mut self, generation: u64) {
+    pub(crate) async fn send_state(&mut self, generation: u64) {
         let state = DesiredState::empty("epoch-1", generation);
-        self.say(ToAgent::DesiredState(Box::new(state))).await;
+        self.send(ToAgent::DesiredState(Box::new(state))).await;
     }
 
-    /// The next message that the test waits for.
-    pub(crate) async fn hears<T>(&mut self, what: &str, pick: impl Fn(&Frame<ToServer>) -> Option<T>) -> T {
-        soon(what, async {
+    /// Waits for the first message that `pick` matches.
+    pub(crate) async fn wait_for<T>(
+        &mut self,
+        description: &str,
+        pick: impl Fn(&Frame<ToServer>) -> Option<T>,
+    ) -> T {
+        with_deadline(description, async {
             loop {
-                let frame = text(&mut self.peer).await;
+                let frame = next_message(&mut self.peer).await;
                 if let Some(picked) = pick(&frame) {
                     return picked;
                 }
@@ -163,8 +167,8 @@ impl Conversation {
     }
 }
 
-/// The next text; pings are answered.
-async fn text(peer: &mut Peer) -> Frame<ToServer> {
+/// Reads the next text frame, answering pings.
+async fn next_message(peer: &mut Peer) -> Frame<ToServer> {
     loop {
         let frame = peer.frame().await;
         match frame.opcode {

@@ -1,5 +1,5 @@
-//! One question in, one answer out, or the word that others are to be asked. Pure but for the order of addresses, and
-//! fed with whatever a container sends: it never fails, it answers what is wrong or nothing.
+//! Answers one DNS query, or decides to forward it. Pure except for shuffling addresses. The input is untrusted: an
+//! invalid query gets an error response or none, and never causes a failure.
 
 use std::net::IpAddr;
 
@@ -7,52 +7,51 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode}
 use hickory_proto::rr::rdata::{A, AAAA, PTR, SOA};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 
-use super::zone::{Found, Wanted, Zone};
+use super::zone::{Lookup, QueryKind, Zone};
 
-/// Longest question that is read from UDP, in bytes; resolvers send some hundred at most.
+/// Maximum size of a UDP query in bytes. Resolvers send a few hundred at most.
 pub const MAX_UDP_QUERY: usize = 4096;
-/// What we send and announce over UDP at most: no path of today breaks it into pieces (DNS flag day 2020).
+/// Maximum UDP payload that is sent and advertised. It avoids fragmentation on current networks (DNS flag day 2020).
 const UDP_PAYLOAD: u16 = 1232;
-/// What one without EDNS takes (RFC 1035, 4.2.1).
+/// Maximum UDP payload without EDNS (RFC 1035, 4.2.1).
 const PLAIN_PAYLOAD: u16 = 512;
-/// Length of the shortest record that we give: an IPv4 address whose name points back to the question.
+/// Size of the shortest answer record: an IPv4 address with a compressed name.
 const SHORTEST_RECORD: usize = 16;
-/// Length of a header (RFC 1035, 4.1.1).
+/// Header size (RFC 1035, 4.1.1).
 const HEADER: usize = 12;
 
-/// How a question came.
+/// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// In a packet: a long answer is cut and says so.
+    /// A long response is truncated and marked with TC.
     Udp,
-    /// In a connection.
     Tcp,
 }
 
-/// What to do with a question.
+/// How to handle a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// Send this.
+    /// Send this response.
     Answer(Vec<u8>, Verdict),
-    /// Ask the host's servers, and send what they say.
-    Ask,
-    /// Say nothing: it was no question, and an answer could go round in circles.
+    /// Forward it to the upstream resolvers.
+    Forward,
+    /// Do not respond: it is not a query, and a response could cause a loop.
     Ignore,
 }
 
-/// What an answer says, for the counters.
+/// The kind of response, for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Data, or none of the kind.
+    /// NOERROR, with or without data.
     Found,
-    /// No such name.
-    NoName,
-    /// It was not understood or is not answered.
+    /// NXDOMAIN.
+    NxDomain,
+    /// An invalid or refused query.
     Refused,
 }
 
-/// Answers the bytes of one question from an address.
-pub fn answer(zone: &Zone, asker: IpAddr, packet: &[u8], transport: Transport) -> Reply {
+/// Answers one encoded query from `client`.
+pub fn answer(zone: &Zone, client: IpAddr, packet: &[u8], transport: Transport) -> Reply {
     if packet.len() < HEADER || packet[2] & 0x80 != 0 {
         return Reply::Ignore;
     }
@@ -74,32 +73,32 @@ pub fn answer(zone: &Zone, asker: IpAddr, packet: &[u8], transport: Transport) -
     if question.query_class() != DNSClass::IN {
         return error(&request, packet, ResponseCode::Refused);
     }
-    let wanted = match question.query_type() {
-        RecordType::A => Wanted::V4,
-        RecordType::AAAA => Wanted::V6,
-        RecordType::ANY => Wanted::Any,
-        RecordType::PTR => Wanted::Pointer,
+    let kind = match question.query_type() {
+        RecordType::A => QueryKind::V4,
+        RecordType::AAAA => QueryKind::V6,
+        RecordType::ANY => QueryKind::Any,
+        RecordType::PTR => QueryKind::Pointer,
         RecordType::AXFR | RecordType::IXFR => return error(&request, packet, ResponseCode::Refused),
-        RecordType::NS | RecordType::SOA | RecordType::DS | RecordType::DNSKEY => Wanted::Zone,
-        _ => Wanted::Other,
+        RecordType::NS | RecordType::SOA | RecordType::DS | RecordType::DNSKEY => QueryKind::Zone,
+        _ => QueryKind::Other,
     };
     let name = question.name().to_ascii().to_ascii_lowercase();
-    match zone.find(asker, name.trim_end_matches('.'), wanted) {
+    match zone.find(client, name.trim_end_matches('.'), kind) {
         None => error(&request, packet, ResponseCode::Refused),
-        Some(Found::Elsewhere) => Reply::Ask,
+        Some(Lookup::External) => Reply::Forward,
         Some(found) => from_zone(zone, &request, question, found, transport),
     }
 }
 
-/// The answer "I could not find out", for a question whose bytes these are.
-pub(super) fn failure(packet: &[u8]) -> Option<Vec<u8>> {
+/// Builds the SERVFAIL response to an encoded query.
+pub(super) fn servfail(packet: &[u8]) -> Option<Vec<u8>> {
     if packet.len() < HEADER {
         return None;
     }
     let request = Message::from_vec(packet).unwrap_or_else(|_| Message::query());
     match error(&request, packet, ResponseCode::ServFail) {
         Reply::Answer(bytes, _) => Some(bytes),
-        Reply::Ask | Reply::Ignore => None,
+        Reply::Forward | Reply::Ignore => None,
     }
 }
 
@@ -117,7 +116,7 @@ fn response(request: &Message) -> Message {
     response
 }
 
-/// An answer without data. The number of the question comes from its bytes, which may not have been readable.
+/// Builds an error response. The id comes from the raw bytes, since the query may not have parsed.
 fn error(request: &Message, packet: &[u8], code: ResponseCode) -> Reply {
     let mut response = response(request);
     response.metadata.id = u16::from_be_bytes([packet[0], packet[1]]);
@@ -128,29 +127,29 @@ fn error(request: &Message, packet: &[u8], code: ResponseCode) -> Reply {
     response.to_vec().map_or(Reply::Ignore, |bytes| Reply::Answer(bytes, Verdict::Refused))
 }
 
-fn from_zone(zone: &Zone, request: &Message, question: &Query, found: Found, transport: Transport) -> Reply {
+fn from_zone(zone: &Zone, request: &Message, question: &Query, found: Lookup, transport: Transport) -> Reply {
     let mut response = response(request);
     response.metadata.authoritative = true;
     let name = question.name().clone();
     let ttl = zone.ttl_s();
     let mut verdict = Verdict::Found;
     match found {
-        Found::Addresses(mut addresses) => {
+        Lookup::Addresses(mut addresses) => {
             fastrand::shuffle(&mut addresses);
             let record = |ip| Record::from_rdata(name.clone(), ttl, address(ip));
             response.answers = addresses.into_iter().map(record).collect();
         }
-        Found::Pointer(target) => match Name::from_ascii(format!("{target}.")) {
+        Lookup::Pointer(target) => match Name::from_ascii(format!("{target}.")) {
             Ok(target) => response.answers.push(Record::from_rdata(name, ttl, RData::PTR(PTR(target)))),
-            Err(_) => response.authorities.push(authority(zone, &name)),
+            Err(_) => response.authorities.push(soa_record(zone, &name)),
         },
-        Found::NoData => {
-            response.add_authority(authority(zone, question.name()));
+        Lookup::NoData => {
+            response.add_authority(soa_record(zone, question.name()));
         }
-        Found::NoName | Found::Elsewhere => {
-            verdict = Verdict::NoName;
+        Lookup::NxDomain | Lookup::External => {
+            verdict = Verdict::NxDomain;
             response.metadata.response_code = ResponseCode::NXDomain;
-            response.add_authority(authority(zone, question.name()));
+            response.add_authority(soa_record(zone, question.name()));
         }
     }
     let limit = match (transport, &request.edns) {
@@ -158,7 +157,7 @@ fn from_zone(zone: &Zone, request: &Message, question: &Query, found: Found, tra
         (Transport::Udp, Some(edns)) => edns.max_payload().clamp(PLAIN_PAYLOAD, UDP_PAYLOAD),
         (Transport::Udp, None) => PLAIN_PAYLOAD,
     };
-    fit(&response, limit).map_or(Reply::Ignore, |bytes| Reply::Answer(bytes, verdict))
+    encode_truncated(&response, limit).map_or(Reply::Ignore, |bytes| Reply::Answer(bytes, verdict))
 }
 
 fn address(ip: IpAddr) -> RData {
@@ -168,9 +167,9 @@ fn address(ip: IpAddr) -> RData {
     }
 }
 
-/// Says how long "no" may be kept (RFC 2308): as long as "yes". Names outside of the zone, such as a bare `web`, are
-/// covered by the root.
-fn authority(zone: &Zone, name: &Name) -> Record {
+/// Returns the SOA record for negative caching (RFC 2308), with the same TTL as positive answers. Names outside the
+/// zone, such as a bare `web`, use the root.
+fn soa_record(zone: &Zone, name: &Name) -> Record {
     let root = Name::root;
     let apex = Name::from_ascii(format!("{}.", zone.domain())).unwrap_or_else(|_| root());
     let owner = if apex.zone_of(name) { apex.clone() } else { root() };
@@ -180,19 +179,19 @@ fn authority(zone: &Zone, name: &Name) -> Record {
     Record::from_rdata(owner, ttl, RData::SOA(SOA::new(apex, contact, 1, 3600, 600, 86_400, ttl)))
 }
 
-/// The bytes. Too many are cut by whole addresses, so that a stub that ignores the mark still has some.
-fn fit(response: &Message, limit: u16) -> Option<Vec<u8>> {
+/// Encodes a response within `limit`, dropping whole records so that a stub that ignores TC still gets some addresses.
+fn encode_truncated(response: &Message, limit: u16) -> Option<Vec<u8>> {
     let limit = usize::from(limit);
-    let whole = response.to_vec().ok()?;
-    if whole.len() <= limit {
-        return Some(whole);
+    let full = response.to_vec().ok()?;
+    if full.len() <= limit {
+        return Some(full);
     }
-    let mut cut = response.clone();
-    let too_many = (whole.len() - limit).div_ceil(SHORTEST_RECORD);
-    cut.answers.truncate(cut.answers.len().saturating_sub(too_many));
-    cut.metadata.truncation = true;
-    let bytes = cut.to_vec().ok()?;
-    if bytes.len() <= limit { Some(bytes) } else { cut.truncate().to_vec().ok() }
+    let mut truncated = response.clone();
+    let excess = (full.len() - limit).div_ceil(SHORTEST_RECORD);
+    truncated.answers.truncate(truncated.answers.len().saturating_sub(excess));
+    truncated.metadata.truncation = true;
+    let bytes = truncated.to_vec().ok()?;
+    if bytes.len() <= limit { Some(bytes) } else { truncated.truncate().to_vec().ok() }
 }
 
 #[cfg(test)]

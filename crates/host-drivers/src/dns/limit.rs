@@ -1,79 +1,80 @@
-//! What one asker may take, so that the others get something too. Both are bounded in memory.
+//! Per-client rate and concurrency limits, both with bounded memory.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Most askers that are told apart.
-const MAX_ASKERS: usize = 4096;
+/// Maximum number of tracked clients.
+const MAX_CLIENTS: usize = 4096;
 
-/// So many questions a second and asker.
+/// Limits queries per second for each client.
 #[derive(Debug)]
-pub(super) struct Rate {
+pub(super) struct RateLimiter {
     per_second: u32,
     windows: HashMap<IpAddr, (Instant, u32)>,
 }
 
-impl Rate {
+impl RateLimiter {
     pub(super) fn new(per_second: u32) -> Self {
         Self { per_second, windows: HashMap::new() }
     }
 
-    /// Whether one more is within the limit.
-    pub(super) fn allows(&mut self, asker: IpAddr, now: Instant) -> bool {
-        if self.windows.len() >= MAX_ASKERS && !self.windows.contains_key(&asker) {
+    /// Counts a query and returns whether it is within the limit.
+    pub(super) fn allows(&mut self, client: IpAddr, now: Instant) -> bool {
+        if self.windows.len() >= MAX_CLIENTS && !self.windows.contains_key(&client) {
             self.windows.clear();
         }
-        let (begun, count) = self.windows.entry(asker).or_insert((now, 0));
-        if now.saturating_duration_since(*begun) >= Duration::from_secs(1) {
-            (*begun, *count) = (now, 0);
+        let (window_start, count) = self.windows.entry(client).or_insert((now, 0));
+        if now.saturating_duration_since(*window_start) >= Duration::from_secs(1) {
+            *window_start = now;
+            *count = 0;
         }
         *count += 1;
         *count <= self.per_second
     }
 }
 
-/// So many things at once, in all and for each asker.
+/// Limits concurrent operations, per client and in total.
 #[derive(Debug, Clone)]
-pub(super) struct Shares {
-    each: usize,
+pub(super) struct ConcurrencyLimiter {
+    per_client: usize,
     total: usize,
-    taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
+    in_use: Arc<Mutex<HashMap<IpAddr, usize>>>,
 }
 
-/// One thing that an asker holds, until it is dropped.
+/// A slot that a client holds until it is dropped.
 #[derive(Debug)]
-pub(super) struct Share {
-    asker: IpAddr,
-    taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
+pub(super) struct Permit {
+    client: IpAddr,
+    in_use: Arc<Mutex<HashMap<IpAddr, usize>>>,
 }
 
-impl Shares {
-    pub(super) fn new(each: usize, total: usize) -> Self {
-        Self { each, total, taken: Arc::default() }
+impl ConcurrencyLimiter {
+    pub(super) fn new(per_client: usize, total: usize) -> Self {
+        Self { per_client, total, in_use: Arc::default() }
     }
 
-    /// One more, if there is one.
-    pub(super) fn take(&self, asker: IpAddr) -> Option<Share> {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        let of_asker = taken.get(&asker).copied().unwrap_or(0);
-        if of_asker >= self.each || taken.values().sum::<usize>() >= self.total {
+    /// Acquires a permit if both limits allow it.
+    pub(super) fn try_acquire(&self, client: IpAddr) -> Option<Permit> {
+        let mut in_use = self.in_use.lock().unwrap_or_else(PoisonError::into_inner);
+        let client_count = in_use.get(&client).copied().unwrap_or(0);
+        if client_count >= self.per_client || in_use.values().sum::<usize>() >= self.total {
             return None;
         }
-        taken.insert(asker, of_asker + 1);
-        drop(taken);
-        Some(Share { asker, taken: Arc::clone(&self.taken) })
+        in_use.insert(client, client_count + 1);
+        drop(in_use);
+        Some(Permit { client, in_use: Arc::clone(&self.in_use) })
     }
 }
 
-impl Drop for Share {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = taken.get_mut(&self.asker) {
+        let mut in_use = self.in_use.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(count) = in_use.get_mut(&self.client) {
             *count -= 1;
             if *count == 0 {
-                taken.remove(&self.asker);
+                in_use.remove(&self.client);
             }
         }
     }
@@ -84,30 +85,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_asker_does_not_take_what_is_anothers() {
+    fn one_client_cannot_starve_another() {
         let (greedy, modest) = (IpAddr::from([10, 0, 0, 2]), IpAddr::from([10, 0, 0, 3]));
         let now = Instant::now();
-        let mut rate = Rate::new(2);
+        let mut rate = RateLimiter::new(2);
         assert_eq!([(); 3].map(|()| rate.allows(greedy, now)), [true, true, false]);
         assert!(rate.allows(modest, now));
         assert!(rate.allows(greedy, now + Duration::from_secs(1)));
 
-        let shares = Shares::new(2, 3);
-        let held: Vec<_> = (0..3).filter_map(|_| shares.take(greedy)).collect();
+        let limiter = ConcurrencyLimiter::new(2, 3);
+        let held: Vec<_> = (0..3).filter_map(|_| limiter.try_acquire(greedy)).collect();
         assert_eq!(held.len(), 2);
-        let other = shares.take(modest);
-        assert!(other.is_some() && shares.take(modest).is_none(), "three in all");
+        let other = limiter.try_acquire(modest);
+        assert!(other.is_some() && limiter.try_acquire(modest).is_none(), "three in all");
         drop(held);
-        assert!(shares.take(modest).is_some());
+        assert!(limiter.try_acquire(modest).is_some());
     }
 
     #[test]
-    fn the_table_of_askers_is_bounded() {
-        let mut rate = Rate::new(1);
+    fn client_table_is_bounded() {
+        let mut rate = RateLimiter::new(1);
         let now = Instant::now();
         for n in 0..100_000_u32 {
             rate.allows(IpAddr::V4(n.into()), now);
         }
-        assert!(rate.windows.len() <= MAX_ASKERS);
+        assert!(rate.windows.len() <= MAX_CLIENTS);
     }
 }

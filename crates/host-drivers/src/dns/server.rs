@@ -1,5 +1,5 @@
-//! The sockets of the name server: two for each gateway, bound to that address only, also when the engine has not made
-//! the bridge yet. A gateway that is no longer served is closed, so that whoever asks hears it at once.
+//! The DNS server's sockets: UDP and TCP on each gateway address, bound even before the engine has created the bridge.
+//! The sockets of a removed gateway are closed, so that clients fail fast.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -16,22 +16,22 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::answer::{self, MAX_UDP_QUERY, Reply, Transport, Verdict, answer};
-use super::limit::{Rate, Shares};
+use super::limit::{ConcurrencyLimiter, RateLimiter};
 use super::relay;
 use super::upstream::{ResolverFiles, Upstreams};
 use super::zone::Zone;
 use crate::netd::Config;
 
-/// Questions a second and asker; beyond it packets are dropped, as by any full queue.
-const QUESTIONS_PER_SECOND: u32 = 5_000;
-/// Questions that wait for other servers: each asker, and all. Each holds a descriptor.
-const WAITING: (usize, usize) = (1024, 4096);
-/// Connections: each asker, and all.
-const CONNECTIONS: (usize, usize) = (128, 512);
-/// How long a connection may be silent, and a question may take to arrive.
-const SILENT: Duration = Duration::from_secs(10);
+/// Queries per second for each client. Excess packets are dropped.
+const QUERIES_PER_SECOND: u32 = 5_000;
+/// Maximum number of pending forwarded queries, per client and in total. Each holds a file descriptor.
+const MAX_FORWARDS: (usize, usize) = (1024, 4096);
+/// Maximum number of TCP connections, per client and in total.
+const MAX_CONNECTIONS: (usize, usize) = (128, 512);
+/// Idle, read and write timeout of a TCP connection.
+const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The name server of a host.
+/// The DNS server of a host.
 #[derive(Debug)]
 pub struct Server {
     port: Option<u16>,
@@ -40,21 +40,21 @@ pub struct Server {
     gateways: BTreeMap<Ipv4Addr, (JoinSet<()>, SocketAddr)>,
 }
 
-/// What was asked and answered since the process began.
+/// Query counters since the process started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DnsCounters {
-    /// Questions that were answered from our names.
+    /// Queries answered from the local zone.
     pub found: u64,
-    /// Questions for names of ours that there are none of.
+    /// Queries answered with NXDOMAIN.
     pub no_name: u64,
-    /// Questions that were not understood, or came from elsewhere.
+    /// Invalid queries, and queries from unknown clients.
     pub refused: u64,
-    /// Questions that others were asked.
+    /// Forwarded queries.
     pub asked: u64,
-    /// Of those: got no answer.
+    /// Forwarded queries without a response.
     pub failed: u64,
-    /// Packets over the limit of their sender.
+    /// Packets dropped by the rate limit.
     pub dropped: u64,
 }
 
@@ -70,53 +70,55 @@ struct Counters {
 
 #[derive(Debug)]
 struct Shared {
-    names: RwLock<Arc<Names>>,
+    zone_config: RwLock<Arc<ZoneConfig>>,
     upstreams: Upstreams,
-    rate: Mutex<Rate>,
-    waiting: Shares,
-    connections: Shares,
+    rate: Mutex<RateLimiter>,
+    forwards: ConcurrencyLimiter,
+    connections: ConcurrencyLimiter,
     counters: Counters,
 }
 
 #[derive(Debug)]
-struct Names {
+struct ZoneConfig {
     zone: Zone,
-    /// Servers that the configuration names; the host's own when there are none.
+    /// Configured upstream servers. If empty, the host's resolvers are used.
     upstreams: Vec<SocketAddr>,
     gateways: HashSet<IpAddr>,
 }
 
 impl Server {
-    /// A server that serves nothing yet. `port` overrides the configuration's; 0 lets the kernel choose one for each gateway.
+    /// Creates a server without listeners. `port` overrides the configuration's; 0 lets the kernel choose one per
+    /// gateway.
     pub fn new(config: &Config, port: Option<u16>, files: ResolverFiles) -> Self {
         let shared = Shared {
-            names: RwLock::new(Arc::new(Names::of(config))),
+            zone_config: RwLock::new(Arc::new(ZoneConfig::new(config))),
             upstreams: Upstreams::new(files),
-            rate: Mutex::new(Rate::new(QUESTIONS_PER_SECOND)),
-            waiting: Shares::new(WAITING.0, WAITING.1),
-            connections: Shares::new(CONNECTIONS.0, CONNECTIONS.1),
+            rate: Mutex::new(RateLimiter::new(QUERIES_PER_SECOND)),
+            forwards: ConcurrencyLimiter::new(MAX_FORWARDS.0, MAX_FORWARDS.1),
+            connections: ConcurrencyLimiter::new(MAX_CONNECTIONS.0, MAX_CONNECTIONS.1),
             counters: Counters::default(),
         };
         Self { port, shared: Arc::new(shared), gateways: BTreeMap::new() }
     }
 
-    /// Serves these names from now on, and listens where it does not yet. Gives for each gateway that should be served
-    /// where it listens, or why it does not; calling it again tries again.
+    /// Applies a configuration and opens any missing listeners. Returns each gateway's listen address or bind error;
+    /// calling it again retries.
     pub async fn set(&mut self, config: &Config) -> Vec<(Ipv4Addr, io::Result<SocketAddr>)> {
-        *self.shared.names.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Names::of(config));
+        *self.shared.zone_config.write().unwrap_or_else(PoisonError::into_inner) =
+            Arc::new(ZoneConfig::new(config));
         let wanted: Vec<_> =
             config.networks.iter().filter(|network| network.names).map(|network| network.gateway).collect();
         let port = self.port.unwrap_or(config.dns_port);
         let stays =
             |at: SocketAddr, gateway: &Ipv4Addr| wanted.contains(gateway) && (port == 0 || at.port() == port);
-        let gone: Vec<_> = self.gateways.extract_if(.., |gateway, (_, at)| !stays(*at, gateway)).collect();
-        for (_, (mut tasks, _)) in gone {
+        let removed: Vec<_> = self.gateways.extract_if(.., |gateway, (_, at)| !stays(*at, gateway)).collect();
+        for (_, (mut tasks, _)) in removed {
             tasks.shutdown().await;
         }
         wanted.into_iter().map(|gateway| (gateway, self.listen(gateway, port))).collect()
     }
 
-    /// What was asked since the process began.
+    /// Returns the counters since the process started.
     pub fn counters(&self) -> DnsCounters {
         let Counters { found, no_name, refused, asked, failed, dropped } = &self.shared.counters;
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -137,15 +139,15 @@ impl Server {
         let (tcp, address) = tcp_socket(SocketAddr::from((gateway, port)))?;
         let udp = udp_socket(address)?;
         let mut tasks = JoinSet::new();
-        tasks.spawn(packets(udp, Arc::clone(&self.shared)));
-        tasks.spawn(connections(tcp, Arc::clone(&self.shared)));
+        tasks.spawn(serve_udp(udp, Arc::clone(&self.shared)));
+        tasks.spawn(serve_tcp(tcp, Arc::clone(&self.shared)));
         self.gateways.insert(gateway, (tasks, address));
         Ok(address)
     }
 }
 
-impl Names {
-    fn of(config: &Config) -> Self {
+impl ZoneConfig {
+    fn new(config: &Config) -> Self {
         let gateways: HashSet<_> =
             config.networks.iter().map(|network| IpAddr::V4(network.gateway)).collect();
         let upstreams = config.dns.upstreams.iter().filter(|server| !gateways.contains(&server.ip()));
@@ -153,15 +155,15 @@ impl Names {
     }
 }
 
-/// A socket on an address that may not be there yet (IP_FREEBIND).
-fn bound(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
+/// Binds a socket to an address that may not exist yet (`IP_FREEBIND`).
+fn bind(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), kind, Some(protocol))?;
     socket.set_freebind_v4(true)?;
     // Lets a service publish port 53 on all addresses.
     socket.set_reuse_port(address.port() == 53)?;
     socket.set_nonblocking(true)?;
     if kind == Type::STREAM {
-        // Only over connections that are closing; a listener in the way is still an error.
+        // Permits binding over closing connections; an existing listener is still an error.
         socket.set_reuse_address(true)?;
     }
     socket.bind(&address.into())?;
@@ -169,7 +171,7 @@ fn bound(address: SocketAddr, kind: Type, protocol: Protocol) -> io::Result<Sock
 }
 
 fn tcp_socket(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
-    let socket = bound(address, Type::STREAM, Protocol::TCP)?;
+    let socket = bind(address, Type::STREAM, Protocol::TCP)?;
     socket.listen(128)?;
     let listener = TcpListener::from_std(socket.into())?;
     let address = listener.local_addr()?;
@@ -177,27 +179,27 @@ fn tcp_socket(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
 }
 
 fn udp_socket(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = bound(address, Type::DGRAM, Protocol::UDP)?;
+    let socket = bind(address, Type::DGRAM, Protocol::UDP)?;
     // Room for a burst of queries, as far as `net.core.rmem_max` allows.
     socket.set_recv_buffer_size(1 << 20)?;
     UdpSocket::from_std(socket.into())
 }
 
-/// A step of a loop that must not end and must not spin: waits a little after an error of the kernel.
-async fn pause(error: &io::Error) {
+/// Logs a socket error and sleeps briefly, so that the loop does not spin.
+async fn back_off(error: &io::Error) {
     tracing::warn!("DNS socket error: {error}");
     tokio::time::sleep(Duration::from_millis(200)).await;
 }
 
-async fn packets(socket: UdpSocket, shared: Arc<Shared>) {
+async fn serve_udp(socket: UdpSocket, shared: Arc<Shared>) {
     let socket = Arc::new(socket);
-    // One byte more than is read, to tell a longer packet.
+    // One extra byte, to detect an oversized packet.
     let mut buffer = vec![0; MAX_UDP_QUERY + 1];
     loop {
         let (length, from) = match socket.recv_from(&mut buffer).await {
-            Ok(got) => got,
+            Ok(received) => received,
             Err(error) => {
-                pause(&error).await;
+                back_off(&error).await;
                 continue;
             }
         };
@@ -211,55 +213,55 @@ async fn packets(socket: UdpSocket, shared: Arc<Shared>) {
                 // A full send buffer drops the packet, as the network would.
                 let _ = socket.try_send_to(&bytes, from);
             }
-            None => shared.ask_for(&socket, packet, from),
+            None => shared.spawn_forward(&socket, packet, from),
         }
     }
 }
 
-async fn connections(listener: TcpListener, shared: Arc<Shared>) {
+async fn serve_tcp(listener: TcpListener, shared: Arc<Shared>) {
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                let Some(share) = shared.connections.take(from.ip()) else { continue };
+                let Some(permit) = shared.connections.try_acquire(from.ip()) else { continue };
                 let shared = Arc::clone(&shared);
                 tokio::spawn(async move {
-                    let _share = share;
-                    let _ = connection(stream, from.ip(), &shared).await;
+                    let _permit = permit;
+                    let _ = serve_connection(stream, from.ip(), &shared).await;
                 });
             }
-            Err(error) => pause(&error).await,
+            Err(error) => back_off(&error).await,
         }
     }
 }
 
-async fn connection(mut stream: TcpStream, from: IpAddr, shared: &Shared) -> io::Result<()> {
+async fn serve_connection(mut stream: TcpStream, from: IpAddr, shared: &Shared) -> io::Result<()> {
     loop {
-        let length = timeout(SILENT, stream.read_u16()).await??;
+        let length = timeout(TCP_TIMEOUT, stream.read_u16()).await??;
         let mut packet = vec![0; usize::from(length)];
-        timeout(SILENT, stream.read_exact(&mut packet)).await??;
+        timeout(TCP_TIMEOUT, stream.read_exact(&mut packet)).await??;
         if !shared.allows(from) {
             return Ok(());
         }
         let answer = match shared.answer(from, &packet, Transport::Tcp) {
             Some(bytes) => Some(bytes),
-            None => shared.ask(from, &packet, Transport::Tcp).await,
+            None => shared.forward(from, &packet, Transport::Tcp).await,
         };
-        // Nothing to say to what is no question: the connection ends.
+        // Close the connection if the message was not a query.
         let Some(answer) = answer.filter(|answer| !answer.is_empty()) else { return Ok(()) };
         let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
         let message = [&length.to_be_bytes()[..], &answer].concat();
-        timeout(SILENT, stream.write_all(&message)).await??;
+        timeout(TCP_TIMEOUT, stream.write_all(&message)).await??;
     }
 }
 
 impl Shared {
-    fn names(&self) -> Arc<Names> {
-        Arc::clone(&self.names.read().unwrap_or_else(PoisonError::into_inner))
+    fn names(&self) -> Arc<ZoneConfig> {
+        Arc::clone(&self.zone_config.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn allows(&self, asker: IpAddr) -> bool {
+    fn allows(&self, client: IpAddr) -> bool {
         let mut rate = self.rate.lock().unwrap_or_else(PoisonError::into_inner);
-        let allowed = rate.allows(asker, Instant::now());
+        let allowed = rate.allows(client, Instant::now());
         drop(rate);
         if !allowed {
             self.counters.dropped.fetch_add(1, Ordering::Relaxed);
@@ -267,28 +269,28 @@ impl Shared {
         allowed
     }
 
-    /// What can be said at once: nothing (no bytes) to what is no question; none when others have to be asked.
-    fn answer(&self, asker: IpAddr, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        match answer(&self.names().zone, asker, packet, transport) {
+    /// Answers locally. Returns empty bytes for a message that is not a query, and `None` if it must be forwarded.
+    fn answer(&self, client: IpAddr, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        match answer(&self.names().zone, client, packet, transport) {
             Reply::Answer(bytes, verdict) => {
                 let counter = match verdict {
                     Verdict::Found => &self.counters.found,
-                    Verdict::NoName => &self.counters.no_name,
+                    Verdict::NxDomain => &self.counters.no_name,
                     Verdict::Refused => &self.counters.refused,
                 };
                 counter.fetch_add(1, Ordering::Relaxed);
                 Some(bytes)
             }
-            Reply::Ask => None,
+            Reply::Forward => None,
             Reply::Ignore => Some(Vec::new()),
         }
     }
 
-    /// Asks the host's servers. Without any, or with too many questions waiting, the answer is a failure at once.
-    async fn ask(&self, asker: IpAddr, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    /// Forwards a query. Fails immediately with SERVFAIL if there are no upstreams or too many pending queries.
+    async fn forward(&self, client: IpAddr, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
         self.counters.asked.fetch_add(1, Ordering::Relaxed);
-        let answer = match self.waiting.take(asker) {
-            Some(_share) => {
+        let answer = match self.forwards.try_acquire(client) {
+            Some(_permit) => {
                 let names = self.names();
                 let host;
                 let servers = if names.upstreams.is_empty() {
@@ -297,20 +299,20 @@ impl Shared {
                 } else {
                     &names.upstreams
                 };
-                relay::ask(servers, packet, transport).await
+                relay::forward(servers, packet, transport).await
             }
             None => None,
         };
         answer.or_else(|| {
             self.counters.failed.fetch_add(1, Ordering::Relaxed);
-            answer::failure(packet)
+            answer::servfail(packet)
         })
     }
 
-    fn ask_for(self: &Arc<Self>, socket: &Arc<UdpSocket>, packet: &[u8], from: SocketAddr) {
+    fn spawn_forward(self: &Arc<Self>, socket: &Arc<UdpSocket>, packet: &[u8], from: SocketAddr) {
         let (shared, socket, packet) = (Arc::clone(self), Arc::clone(socket), packet.to_vec());
         tokio::spawn(async move {
-            if let Some(answer) = shared.ask(from.ip(), &packet, Transport::Udp).await {
+            if let Some(answer) = shared.forward(from.ip(), &packet, Transport::Udp).await {
                 let _ = socket.send_to(&answer, from).await;
             }
         });

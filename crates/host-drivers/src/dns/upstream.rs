@@ -7,17 +7,17 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-/// How long the files are believed without a look at them.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// As many servers as glibc reads, and some more.
+/// How often the file is checked for changes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// More than glibc reads.
 const MAX_SERVERS: usize = 8;
 
-/// Where the host keeps its servers.
+/// Location of the host's resolver configuration.
 #[derive(Debug, Clone)]
 pub struct ResolverFiles {
-    /// What programs of the host read.
+    /// Path of `resolv.conf`.
     pub etc: PathBuf,
-    /// The port that servers of these files are asked on.
+    /// The port on which the listed servers are queried.
     pub port: u16,
 }
 
@@ -29,39 +29,45 @@ impl Default for ResolverFiles {
 
 type Stamp = Option<(SystemTime, u64)>;
 
-/// The servers, read on demand.
+/// The host's upstream servers, reloaded on demand.
 #[derive(Debug)]
 pub(super) struct Upstreams {
     files: ResolverFiles,
-    read: Mutex<Option<Reading>>,
+    cache: Mutex<Option<CachedServers>>,
 }
 
 #[derive(Debug)]
-struct Reading {
-    looked: Instant,
+struct CachedServers {
+    checked_at: Instant,
     stamp: Stamp,
     servers: Vec<IpAddr>,
 }
 
 impl Upstreams {
     pub(super) fn new(files: ResolverFiles) -> Self {
-        Self { files, read: Mutex::new(None) }
+        Self { files, cache: Mutex::new(None) }
     }
 
-    /// The servers of the host now, without any of `ours`.
-    pub(super) fn servers(&self, ours: &HashSet<IpAddr>) -> Vec<SocketAddr> {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Returns the host's current servers, excluding `own_addresses`.
+    pub(super) fn servers(&self, own_addresses: &HashSet<IpAddr>) -> Vec<SocketAddr> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        if read.as_ref().is_none_or(|read| now.saturating_duration_since(read.looked) >= LOOK_EVERY) {
+        if cache
+            .as_ref()
+            .is_none_or(|cache| now.saturating_duration_since(cache.checked_at) >= CHECK_INTERVAL)
+        {
             let stamp = stamp(&self.files.etc);
-            let servers = match read.take() {
+            let servers = match cache.take() {
                 Some(old) if old.stamp == stamp => old.servers,
                 _ => self.load(),
             };
-            *read = Some(Reading { looked: now, stamp, servers });
+            *cache = Some(CachedServers { checked_at: now, stamp, servers });
         }
-        let servers = read.iter().flat_map(|read| &read.servers);
-        servers.filter(|ip| !ours.contains(ip)).map(|ip| SocketAddr::new(*ip, self.files.port)).collect()
+        let servers = cache.iter().flat_map(|cache| &cache.servers);
+        servers
+            .filter(|ip| !own_addresses.contains(ip))
+            .map(|ip| SocketAddr::new(*ip, self.files.port))
+            .collect()
     }
 
     fn load(&self) -> Vec<IpAddr> {
@@ -85,20 +91,23 @@ pub(crate) fn host_search_domains() -> Vec<String> {
 /// The last `search` or `domain` line wins, as in libc.
 fn search_domains(text: &str) -> Vec<String> {
     let line = text.lines().rfind(|line| matches!(line.split_whitespace().next(), Some("search" | "domain")));
-    let words =
-        line.unwrap_or_default().split_whitespace().skip(1).take_while(|word| !word.starts_with(['#', ';']));
-    words.filter(|word| *word != ".").map(str::to_owned).collect()
+    let fields = line
+        .unwrap_or_default()
+        .split_whitespace()
+        .skip(1)
+        .take_while(|field| !field.starts_with(['#', ';']));
+    fields.filter(|field| *field != ".").map(str::to_owned).collect()
 }
 
-/// The servers of a resolv.conf. A server without an address that stands alone (`fe80::1%eth0`) is left out.
+/// Parses the servers of a `resolv.conf`. Scoped addresses such as `fe80::1%eth0` are skipped.
 fn parse(text: &str) -> Vec<IpAddr> {
     let mut servers = Vec::new();
     for line in text.lines() {
-        let mut words = line.split_whitespace();
-        if words.next() != Some("nameserver") {
+        let mut fields = line.split_whitespace();
+        if fields.next() != Some("nameserver") {
             continue;
         }
-        let Some(ip) = words.next().and_then(|word| word.parse::<IpAddr>().ok()) else { continue };
+        let Some(ip) = fields.next().and_then(|field| field.parse::<IpAddr>().ok()) else { continue };
         if !ip.is_unspecified() && !servers.contains(&ip) && servers.len() < MAX_SERVERS {
             servers.push(ip);
         }
@@ -124,25 +133,25 @@ mod tests {
     }
 
     #[test]
-    fn odd_lines_of_a_resolver_file_are_passed_over() {
+    fn invalid_resolv_conf_lines_are_skipped() {
         let text = "nameserver\n nameserver\t1.1.1.1 \n;nameserver 2.2.2.2\nnameserver fe80::1%eth0\nnameserver 0.0.0.0\n\
                     nameserver 1.1.1.1\nnameservers 3.3.3.3\n";
         assert_eq!(parse(text), ips(&["1.1.1.1"]));
     }
 
     #[test]
-    fn a_changed_file_is_read_again_and_we_never_ask_ourselves() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = ResolverFiles { etc: folder.path().join("a"), port: 53 };
+    fn changed_file_is_reloaded_and_own_addresses_are_excluded() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = ResolverFiles { etc: dir.path().join("a"), port: 53 };
         std::fs::write(&files.etc, "nameserver 1.1.1.1\nnameserver 10.208.1.1\n").unwrap();
         let upstreams = Upstreams::new(files.clone());
-        let ours = HashSet::from([IpAddr::from([10, 208, 1, 1])]);
-        assert_eq!(upstreams.servers(&ours), ["1.1.1.1:53".parse().unwrap()]);
+        let own_addresses = HashSet::from([IpAddr::from([10, 208, 1, 1])]);
+        assert_eq!(upstreams.servers(&own_addresses), ["1.1.1.1:53".parse().unwrap()]);
         std::fs::write(&files.etc, "nameserver 8.8.8.8\nnameserver 8.8.4.4\n").unwrap();
-        upstreams.read.lock().unwrap().as_mut().unwrap().looked -= LOOK_EVERY;
-        assert_eq!(upstreams.servers(&ours).len(), 2);
+        upstreams.cache.lock().unwrap().as_mut().unwrap().checked_at -= CHECK_INTERVAL;
+        assert_eq!(upstreams.servers(&own_addresses).len(), 2);
         std::fs::remove_file(&files.etc).unwrap();
-        upstreams.read.lock().unwrap().as_mut().unwrap().looked -= LOOK_EVERY;
-        assert!(upstreams.servers(&ours).is_empty());
+        upstreams.cache.lock().unwrap().as_mut().unwrap().checked_at -= CHECK_INTERVAL;
+        assert!(upstreams.servers(&own_addresses).is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Who may see which name. Built anew from each configuration, then only read.
+//! The DNS zone and its per-client visibility. It is rebuilt from each configuration and is otherwise read-only.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -10,7 +10,7 @@ use reconcile::firewall::Subnet;
 
 use crate::netd::{Config, Network};
 
-/// Longest that an answer may be kept, in seconds, whatever a configuration says (R59).
+/// Upper bound for the configured TTL, in seconds (R59).
 const MAX_TTL: u32 = 5;
 
 /// All names of a host, by project.
@@ -30,43 +30,43 @@ pub struct Zone {
 #[derive(Debug, Default)]
 struct Project {
     records: HashMap<String, Vec<DnsValue>>,
-    /// Names that are no record but stand above one: they exist without data.
-    above: HashSet<String>,
-    /// Which name an address goes by, and how many addresses that name has.
+    /// Empty non-terminals: names that exist only as a parent of a record.
+    parents: HashSet<String>,
+    /// The PTR name of each address, with the number of addresses that the name has.
     names: HashMap<IpAddr, (usize, String)>,
 }
 
-/// What there is for a question.
+/// The result of a lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum Lookup {
     /// Addresses, in the order of the configuration.
     Addresses(Vec<IpAddr>),
     /// The name of an address, without the final dot.
     Pointer(String),
-    /// The name exists and has no such record: an empty answer, never "no such name" (R59).
+    /// The name exists without a record of this type: NODATA, never NXDOMAIN (R59).
     NoData,
-    /// There is no such name, and nobody else is to be asked (R59).
-    NoName,
-    /// A name of the world.
-    Elsewhere,
+    /// NXDOMAIN. The query must not be forwarded (R59).
+    NxDomain,
+    /// An external name, to be forwarded.
+    External,
 }
 
-/// What of a name is asked for.
+/// The class of record types that a query asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum QueryKind {
     V4,
     V6,
-    /// Whatever addresses there are.
+    /// Addresses of either family.
     Any,
     Pointer,
-    /// A kind that names of ours never have.
+    /// A type that internal names never have.
     Other,
-    /// One that is asked about zones at the root: a single label is then a domain of the world.
+    /// A zone-level type such as NS or SOA, for which a single label is a top-level domain.
     Zone,
 }
 
 impl Zone {
-    /// The names of a configuration.
+    /// Builds the zone from a configuration.
     pub fn new(config: &Config) -> Self {
         let mut projects: HashMap<ProjectId, Project> = HashMap::new();
         for record in &config.dns.records {
@@ -89,26 +89,26 @@ impl Zone {
         }
     }
 
-    /// How long an answer may be kept, in seconds.
+    /// Returns the TTL in seconds.
     pub(super) fn ttl_s(&self) -> u32 {
         self.ttl_s
     }
 
-    /// The zone that all names of ours are in.
+    /// Returns the parent domain of all internal names.
     pub(super) fn domain(&self) -> &str {
         &self.domain
     }
 
-    /// What there is for a name in lower case without its final dot; none when the query is refused.
-    pub(super) fn find(&self, asker: IpAddr, name: &str, wanted: Wanted) -> Option<Found> {
-        let IpAddr::V4(v4) = asker else { return None };
+    /// Looks up a lower-case name without its final dot. Returns `None` if the query is refused.
+    pub(super) fn find(&self, client: IpAddr, name: &str, kind: QueryKind) -> Option<Lookup> {
+        let IpAddr::V4(v4) = client else { return None };
         let home = self.networks.iter().find(|network| network.names && network.subnet.contains(v4))?;
-        let seen = Sight { zone: self, home, asker };
-        let found = match wanted {
-            Wanted::Pointer => seen.pointer(name),
-            _ => seen.forward(name, wanted),
+        let view = ClientView { zone: self, home, client };
+        let found = match kind {
+            QueryKind::Pointer => view.pointer(name),
+            _ => view.forward(name, kind),
         };
-        (found != Found::Elsewhere || !self.own_resolvers.contains(&v4)).then_some(found)
+        (found != Lookup::External || !self.own_resolvers.contains(&v4)).then_some(found)
     }
 }
 
@@ -119,14 +119,14 @@ impl Project {
         }
         let name = record.name.trim_matches('.').to_ascii_lowercase();
         let mut rest = name.as_str();
-        while let Some((_, above)) = rest.split_once('.') {
-            self.above.insert(above.to_owned());
-            rest = above;
+        while let Some((_, parent)) = rest.split_once('.') {
+            self.parents.insert(parent.to_owned());
+            rest = parent;
         }
         let fits = |value: &&DnsValue| value.ip.is_ipv4() == (record.kind == RecordType::A);
         let values: Vec<_> = record.values.iter().filter(fits).cloned().collect();
         for value in values.iter().filter(|_| !record.forward_only) {
-            // The name that says most: `web-1` has one address, `web` may have many.
+            // Prefer the most specific name: `web-1` has one address, `web` may have many.
             let rank = |(addresses, name): &(usize, String)| (*addresses, Reverse(name.len()));
             let this = (values.len(), name.clone());
             if self.names.get(&value.ip).is_none_or(|other| rank(&this) < rank(other)) {
@@ -137,117 +137,120 @@ impl Project {
     }
 }
 
-/// The zone as one asker sees it.
-struct Sight<'a> {
+/// The zone as one client sees it.
+struct ClientView<'a> {
     zone: &'a Zone,
     home: &'a Network,
-    asker: IpAddr,
+    client: IpAddr,
 }
 
-impl Sight<'_> {
-    fn forward(&self, name: &str, wanted: Wanted) -> Found {
+impl ClientView<'_> {
+    fn forward(&self, name: &str, kind: QueryKind) -> Lookup {
         let domain = self.zone.domain.as_str();
         if name == domain {
-            return Found::NoData;
+            return Lookup::NoData;
         }
-        // Any name on a network of the asker, also of another project that shares the network.
-        let found = self.lookup(self.zone.projects.iter(), name, wanted);
-        if found != Found::NoName {
+        // Any name on one of the client's networks, including those of another project that shares the network.
+        let found = self.lookup(self.zone.projects.iter(), name, kind);
+        if found != Lookup::NxDomain {
             return found;
         }
         if let Some(inner) = name.strip_suffix(domain).and_then(|inner| inner.strip_suffix('.')) {
             let (local, project) = inner.rsplit_once('.').unwrap_or(("", inner));
-            // The rest of the domain is not ours: clouds and companies use `.internal` too.
+            // Forward the rest of the domain, because clouds and companies use `.internal` too.
             let owner =
                 self.zone.networks.iter().find(|network| network.project.eq_ignore_ascii_case(project));
-            return owner.map_or(Found::Elsewhere, |owner| self.qualified(&owner.project_id, local, wanted));
+            return owner.map_or(Lookup::External, |owner| self.qualified(&owner.project_id, local, kind));
         }
-        // A bare word is a name of ours or none: the container tries it again with the host's search domains.
-        if name.is_empty() || name.contains('.') || wanted == Wanted::Zone {
-            Found::Elsewhere
+        // A single label is either internal or NXDOMAIN; the container then retries with the host's search domains.
+        if name.is_empty() || name.contains('.') || kind == QueryKind::Zone {
+            Lookup::External
         } else {
-            Found::NoName
+            Lookup::NxDomain
         }
     }
 
     /// A name below a project's domain.
-    fn qualified(&self, id: &ProjectId, name: &str, wanted: Wanted) -> Found {
+    fn qualified(&self, id: &ProjectId, name: &str, kind: QueryKind) -> Lookup {
         let project = self.zone.projects.get_key_value(id);
-        let is_parent = name.is_empty() || project.is_some_and(|(_, project)| project.above.contains(name));
-        match self.lookup(project.into_iter(), name, wanted) {
-            Found::NoName if is_parent && *id == self.home.project_id => Found::NoData,
+        let is_parent = name.is_empty() || project.is_some_and(|(_, project)| project.parents.contains(name));
+        match self.lookup(project.into_iter(), name, kind) {
+            Lookup::NxDomain if is_parent && *id == self.home.project_id => Lookup::NoData,
             found => found,
         }
     }
 
-    /// The addresses that these projects have for a name on the asker's networks.
+    /// Returns the addresses that these projects have for a name on the client's networks.
     fn lookup<'p>(
         &self,
         projects: impl Iterator<Item = (&'p ProjectId, &'p Project)>,
         name: &str,
-        wanted: Wanted,
-    ) -> Found {
-        let (mut seen, mut is_idle) = (Vec::new(), false);
+        kind: QueryKind,
+    ) -> Lookup {
+        let (mut visible, mut is_idle) = (Vec::new(), false);
         for (id, values) in projects.filter_map(|(id, project)| Some((id, project.records.get(name)?))) {
             is_idle |= values.is_empty() && *id == self.home.project_id;
-            seen.extend(values.iter().filter(|value| self.sees(&value.network_id)));
+            visible.extend(values.iter().filter(|value| self.is_attached_to(&value.network_id)));
         }
-        if seen.is_empty() && !is_idle {
-            return Found::NoName;
+        if visible.is_empty() && !is_idle {
+            return Lookup::NxDomain;
         }
-        let mut given = HashSet::new();
-        let addresses: Vec<_> = seen
+        let mut unique = HashSet::new();
+        let addresses: Vec<_> = visible
             .iter()
             .map(|value| self.stable(value.ip))
-            .filter(|ip| given.insert(*ip))
-            .filter(|ip| match wanted {
-                Wanted::V4 => ip.is_ipv4(),
-                Wanted::V6 => ip.is_ipv6(),
-                Wanted::Any => true,
-                Wanted::Pointer | Wanted::Other | Wanted::Zone => false,
+            .filter(|ip| unique.insert(*ip))
+            .filter(|ip| match kind {
+                QueryKind::V4 => ip.is_ipv4(),
+                QueryKind::V6 => ip.is_ipv6(),
+                QueryKind::Any => true,
+                QueryKind::Pointer | QueryKind::Other | QueryKind::Zone => false,
             })
             .collect();
-        if addresses.is_empty() { Found::NoData } else { Found::Addresses(addresses) }
+        if addresses.is_empty() { Lookup::NoData } else { Lookup::Addresses(addresses) }
     }
 
-    /// The address under which the asker knows a replica. Members of a cluster compare what they resolve with each
-    /// other's own addresses, so nothing is translated within a service or between stateful services.
+    /// Returns the address by which the client knows a replica. Cluster members compare resolved addresses with each
+    /// other's own, so nothing is translated within a service or between stateful services.
     fn stable(&self, replica: IpAddr) -> IpAddr {
         let Some(target) = self.zone.stable.get(&replica) else { return replica };
-        let asker = self.zone.stable.get(&self.asker);
-        let is_direct = asker.is_some_and(|it| it.service_id == target.service_id)
-            || (target.stateful && asker.is_none_or(|it| it.stateful));
+        let client = self.zone.stable.get(&self.client);
+        let is_direct = client.is_some_and(|it| it.service_id == target.service_id)
+            || (target.stateful && client.is_none_or(|it| it.stateful));
         if is_direct { replica } else { target.ip.into() }
     }
 
-    fn pointer(&self, name: &str) -> Found {
-        let Some(ip) = address_of(name) else { return self.forward(name, Wanted::Other) };
+    fn pointer(&self, name: &str) -> Lookup {
+        let Some(ip) = address_of(name) else { return self.forward(name, QueryKind::Other) };
         let project = self.zone.projects.get(&self.home.project_id);
-        let behind = self.zone.stable.iter().filter(|(_, it)| it.ip == ip).map(|(replica, _)| *replica);
+        let replicas = self.zone.stable.iter().filter(|(_, it)| it.ip == ip).map(|(replica, _)| *replica);
         let ip =
-            behind.filter(|it| project.is_some_and(|all| all.names.contains_key(it))).min().unwrap_or(ip);
+            replicas.filter(|it| project.is_some_and(|all| all.names.contains_key(it))).min().unwrap_or(ip);
         let named = project.and_then(|project| {
             let (_, name) = project.names.get(&ip)?;
             let values = project.records.get(name)?;
-            values.iter().any(|value| value.ip == ip && self.sees(&value.network_id)).then_some(name)
+            values
+                .iter()
+                .any(|value| value.ip == ip && self.is_attached_to(&value.network_id))
+                .then_some(name)
         });
         match (named, ip) {
             (Some(name), _) => {
                 let project = self.home.project.to_ascii_lowercase();
-                Found::Pointer(format!("{name}.{project}.{}", self.zone.domain))
+                Lookup::Pointer(format!("{name}.{project}.{}", self.zone.domain))
             }
-            (None, IpAddr::V4(v4)) if self.ours(v4) => Found::NoName,
-            (None, _) => Found::Elsewhere,
+            (None, IpAddr::V4(v4)) if self.is_managed(v4) => Lookup::NxDomain,
+            (None, _) => Lookup::External,
         }
     }
 
-    fn ours(&self, ip: Ipv4Addr) -> bool {
+    fn is_managed(&self, ip: Ipv4Addr) -> bool {
         self.zone.range.contains(ip) || self.zone.networks.iter().any(|network| network.subnet.contains(ip))
     }
 
-    fn sees(&self, network: &NetworkId) -> bool {
+    fn is_attached_to(&self, network: &NetworkId) -> bool {
         *network == self.home.id
-            || self.zone.members.get(&self.asker).is_some_and(|networks| networks.contains(network))
+            || self.zone.members.get(&self.client).is_some_and(|networks| networks.contains(network))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Doing what a plan says: one call, or a few, for each action. What is already so is a success, whatever word the engine
-//! has for that.
+//! Executes plan actions, each with one or a few engine calls. Actions are idempotent: an error that means "already
+//! done" counts as success.
 
 use std::time::Duration;
 
@@ -13,48 +13,56 @@ use host_proto::DesiredState;
 use host_proto::desired::{Network, ReplicaSpec, Volume};
 use host_proto::id::ReplicaId;
 use reconcile::images::pull_name;
-use reconcile::{Action, Trouble};
+use reconcile::{Action, StepError};
 
 use super::spec::{self, Request};
-use super::trouble::{of, refused, status_of, within};
+use super::trouble::{classify, refused, status_of, with_timeout};
 use super::{Engine, labels, network};
 
-/// For a call that makes or removes something.
-const LIMIT: Duration = Duration::from_secs(60);
-/// For a call that starts or removes a container: mounts and networks are set up, or layers deleted.
-const SLOW: Duration = Duration::from_secs(120);
-/// How much longer than its grace a stop may take.
+/// Timeout for creating or removing an object.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Timeout for starting or removing a container, which sets up mounts and networks or deletes layers.
+const SLOW_TIMEOUT: Duration = Duration::from_secs(120);
+/// How much longer than its grace period a stop may take.
 const STOP_SLACK: Duration = Duration::from_secs(20);
-/// For a stop whose grace the container itself knows.
-const STOP_UNKNOWN: Duration = Duration::from_secs(300);
+/// Timeout for a stop that uses the container's own grace period.
+const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Engine {
-    /// Does one action of a plan that was made from this state. What it names and the state does not hold is an error.
-    /// Actions on files are not the engine's.
-    pub async fn apply(&self, action: &Action, desired: &DesiredState) -> Result<(), Trouble> {
+    /// Executes one action of a plan computed from `desired`. It fails if the action refers to something that the state
+    /// lacks. File actions are handled elsewhere.
+    pub async fn apply(&self, action: &Action, desired: &DesiredState) -> Result<(), StepError> {
         match action {
             Action::CreateNetwork { network, .. } => {
-                let network =
-                    desired.networks.iter().find(|one| one.id == *network).ok_or_else(|| gone(action))?;
+                let network = desired
+                    .networks
+                    .iter()
+                    .find(|candidate| candidate.id == *network)
+                    .ok_or_else(|| not_in_state(action))?;
                 self.create_network(network).await
             }
             Action::RemoveNetwork { name } => {
                 let call = self.docker.remove_network(name);
-                unless_gone(LIMIT, "remove network", call).await
+                ignore_not_found(TIMEOUT, "remove network", call).await
             }
             Action::CreateVolume { volume, .. } => {
-                let volume = desired.volume(volume).ok_or_else(|| gone(action))?;
+                let volume = desired.volume(volume).ok_or_else(|| not_in_state(action))?;
                 self.create_volume(volume).await
             }
             Action::DeleteVolume { name } => {
                 let call = self.docker.remove_volume(name, None::<RemoveVolumeOptions>);
-                unless_gone(LIMIT, "delete volume", call).await
+                ignore_not_found(TIMEOUT, "delete volume", call).await
             }
             Action::PullImage { image } => {
-                let say = |line: &str| tracing::debug!(%image, "pull: {line}");
+                let log_progress = |line: &str| tracing::debug!(%image, "pull: {line}");
                 let mut users = desired.replicas.iter().filter(|it| pull_name(&it.image) == *image);
-                self.pull(image, &desired.registry, users.find_map(|it| it.engine.platform.as_deref()), say)
-                    .await
+                self.pull(
+                    image,
+                    &desired.registry,
+                    users.find_map(|it| it.engine.platform.as_deref()),
+                    log_progress,
+                )
+                .await
             }
             Action::CreateContainer { replica, .. } => self.create_container(desired, replica).await,
             Action::Connect { container, network, ip } => {
@@ -62,8 +70,8 @@ impl Engine {
             }
             Action::Start { container } => {
                 let call = self.docker.start_container(container, None::<StartContainerOptions>);
-                within(SLOW, "start", call).await?;
-                self.remember_start(container);
+                with_timeout(SLOW_TIMEOUT, "start", call).await?;
+                self.record_start(container);
                 Ok(())
             }
             Action::Stop { container, grace_ms } => self.stop(container, *grace_ms).await,
@@ -77,43 +85,43 @@ impl Engine {
         }
     }
 
-    async fn create_network(&self, network: &Network) -> Result<(), Trouble> {
+    async fn create_network(&self, network: &Network) -> Result<(), StepError> {
         let request = network::request(self.host(), network, self.api);
-        within(LIMIT, "create network", self.docker.create_network(request)).await.map(|_| ())
+        with_timeout(TIMEOUT, "create network", self.docker.create_network(request)).await.map(|_| ())
     }
 
-    /// Makes a volume. An engine gives the one that it has when the name is taken: that one is only ours if it says so.
-    async fn create_volume(&self, volume: &Volume) -> Result<(), Trouble> {
+    /// Creates a volume. If the name is taken, the engine returns the existing volume, so its label is checked.
+    async fn create_volume(&self, volume: &Volume) -> Result<(), StepError> {
         let options = spec::volume_options(&self.options, volume, self.options.permits_host_access())
             .map_err(refused)?;
         let request = VolumeCreateRequest {
             name: Some(volume.name.clone()),
             driver: Some(volume.driver.clone()),
             driver_opts: Some(options.into_iter().collect()),
-            labels: Some(labels::of_volume(self.host(), volume)),
+            labels: Some(labels::for_volume(self.host(), volume)),
             cluster_volume_spec: None,
         };
-        let made = within(LIMIT, "create volume", self.docker.create_volume(request)).await?;
-        let ours = made.labels.get(labels::VOLUME).map(String::as_str) == Some(volume.id.as_str());
-        if ours {
+        let created = with_timeout(TIMEOUT, "create volume", self.docker.create_volume(request)).await?;
+        let is_managed = created.labels.get(labels::VOLUME).map(String::as_str) == Some(volume.id.as_str());
+        if is_managed {
             Ok(())
         } else {
             Err(refused(format!("volume {} already exists and is not managed by Muster", volume.name)))
         }
     }
 
-    /// Makes a container with all its networks. When one of them cannot be attached the container goes again: half of one
-    /// must not be started by anybody.
-    async fn create_container(&self, desired: &DesiredState, id: &ReplicaId) -> Result<(), Trouble> {
+    /// Creates a container with all its networks. If one cannot be attached, the container is removed, so that nobody
+    /// starts an incomplete one.
+    async fn create_container(&self, desired: &DesiredState, id: &ReplicaId) -> Result<(), StepError> {
         let spec = replica(desired, id)?;
-        let (image, config) = match self.remembered_image(&pull_name(&spec.image)) {
+        let (image, config) = match self.cached_image(&pull_name(&spec.image)) {
             Some(image) => image,
-            // It was pulled since the last look.
+            // It was pulled since the last observation.
             None => self.find_image(&spec.image).await.ok_or_else(|| {
-                super::trouble::retry(format!("image {} not found on this host", spec.image.reference))
+                super::trouble::retryable(format!("image {} not found on this host", spec.image.reference))
             })?,
         };
-        let Request { mut body, more } =
+        let Request { mut body, extra_networks: more } =
             spec::request(&self.options, self.api, desired, spec, image).map_err(refused)?;
         Self::adapt_to_image(&config, spec, &mut body);
         self.resolve_volumes(desired, spec, &mut body).await?;
@@ -122,14 +130,15 @@ impl Engine {
             platform: spec.engine.platform.clone().unwrap_or_default(),
         };
         let call = self.docker.create_container(Some(options), body);
-        let made = within(LIMIT, "create container", call).await?;
-        if !made.warnings.is_empty() {
-            self.warnings().insert(made.id.clone(), format!("Docker warns: {}", made.warnings.join(" ")));
+        let created = with_timeout(TIMEOUT, "create container", call).await?;
+        if !created.warnings.is_empty() {
+            self.warnings()
+                .insert(created.id.clone(), format!("Docker warns: {}", created.warnings.join(" ")));
         }
-        for (network, end) in more {
-            if let Err(trouble) = self.attach(&made.id, &network, end).await {
-                let _ = self.remove(&made.id, true).await;
-                return Err(trouble);
+        for (network, endpoint) in more {
+            if let Err(error) = self.attach(&created.id, &network, endpoint).await {
+                let _ = self.remove(&created.id, true).await;
+                return Err(error);
             }
         }
         Ok(())
@@ -139,68 +148,72 @@ impl Engine {
         &self,
         container: &str,
         network: &str,
-        end: bollard::models::EndpointSettings,
-    ) -> Result<(), Trouble> {
-        let request = NetworkConnectRequest { container: container.to_owned(), endpoint_config: Some(end) };
+        endpoint: bollard::models::EndpointSettings,
+    ) -> Result<(), StepError> {
+        let request =
+            NetworkConnectRequest { container: container.to_owned(), endpoint_config: Some(endpoint) };
         let call = self.docker.connect_network(network, request);
         let attached = |error: &Error| error.to_string().contains("already exists in network");
-        allowing(LIMIT, &format!("attach to {network}"), call, attached).await
+        ignore_errors(TIMEOUT, &format!("attach to {network}"), call, attached).await
     }
 
-    pub(super) async fn stop(&self, container: &str, grace_ms: Option<u64>) -> Result<(), Trouble> {
+    pub(super) async fn stop(&self, container: &str, grace_ms: Option<u64>) -> Result<(), StepError> {
         let seconds = grace_ms.map(|ms| i32::try_from(ms.div_ceil(1000)).unwrap_or(i32::MAX));
-        let limit = grace_ms.map_or(STOP_UNKNOWN, |ms| Duration::from_millis(ms).saturating_add(STOP_SLACK));
+        let limit =
+            grace_ms.map_or(DEFAULT_STOP_TIMEOUT, |ms| Duration::from_millis(ms).saturating_add(STOP_SLACK));
         let options = StopContainerOptions { t: seconds, ..StopContainerOptions::default() };
-        unless_gone(limit, "stop", self.docker.stop_container(container, Some(options))).await
+        ignore_not_found(limit, "stop", self.docker.stop_container(container, Some(options))).await
     }
 
-    async fn kill(&self, container: &str) -> Result<(), Trouble> {
+    async fn kill(&self, container: &str) -> Result<(), StepError> {
         let call = self.docker.kill_container(container, None::<KillContainerOptions>);
-        // 409: it does not run.
+        // 409: it is not running.
         let ended = |error: &Error| matches!(status_of(error), Some(404 | 409));
-        allowing(LIMIT, "kill", call, ended).await
+        ignore_errors(TIMEOUT, "kill", call, ended).await
     }
 
-    async fn remove(&self, container: &str, force: bool) -> Result<(), Trouble> {
+    async fn remove(&self, container: &str, force: bool) -> Result<(), StepError> {
         self.warnings().remove(container);
         // Anonymous volumes stay: the next replica inherits them.
         let options = RemoveContainerOptions { force, v: false, ..RemoveContainerOptions::default() };
         let call = self.docker.remove_container(container, Some(options));
-        let going = |error: &Error| {
+        let already_removed = |error: &Error| {
             status_of(error) == Some(404) || error.to_string().contains("is already in progress")
         };
-        allowing(SLOW, "remove", call, going).await
+        ignore_errors(SLOW_TIMEOUT, "remove", call, already_removed).await
     }
 }
 
-fn replica<'a>(desired: &'a DesiredState, id: &ReplicaId) -> Result<&'a ReplicaSpec, Trouble> {
+fn replica<'a>(desired: &'a DesiredState, id: &ReplicaId) -> Result<&'a ReplicaSpec, StepError> {
     let found = desired.replicas.iter().find(|spec| spec.replica_id == *id);
     found.ok_or_else(|| refused(format!("{id} is no longer in the desired state")))
 }
 
-fn gone(action: &Action) -> Trouble {
+fn not_in_state(action: &Action) -> StepError {
     refused(format!("cannot {action}: no longer in the desired state"))
 }
 
-async fn unless_gone(
+async fn ignore_not_found(
     limit: Duration,
-    what: &str,
+    operation: &str,
     call: impl Future<Output = Result<(), Error>>,
-) -> Result<(), Trouble> {
-    allowing(limit, what, call, |error| status_of(error) == Some(404)).await
+) -> Result<(), StepError> {
+    ignore_errors(limit, operation, call, |error| status_of(error) == Some(404)).await
 }
 
-/// A call some of whose errors only say that it is so already.
-async fn allowing(
+/// Runs a call with a timeout, treating errors that match `is_harmless` as success.
+async fn ignore_errors(
     limit: Duration,
-    what: &str,
+    operation: &str,
     call: impl Future<Output = Result<(), Error>>,
-    fine: impl Fn(&Error) -> bool,
-) -> Result<(), Trouble> {
+    is_harmless: impl Fn(&Error) -> bool,
+) -> Result<(), StepError> {
     match tokio::time::timeout(limit, call).await {
         Ok(Ok(())) => Ok(()),
-        Ok(Err(error)) if fine(&error) => Ok(()),
-        Ok(Err(error)) => Err(of(what, error)),
-        Err(_) => Err(super::trouble::retry(format!("{what}: timed out after {} s", limit.as_secs()))),
+        Ok(Err(error)) if is_harmless(&error) => Ok(()),
+        Ok(Err(error)) => Err(classify(operation, error)),
+        Err(_) => {
+            Err(super::trouble::retryable(format!("{operation}: timed out after {} s", limit.as_secs())))
+        }
     }
 }

@@ -12,12 +12,12 @@ use bollard::models::{
 };
 use bollard::query_parameters::EventsOptions;
 use futures_util::TryStreamExt as _;
-use reconcile::Trouble;
+use reconcile::StepError;
 
-use super::trouble::within;
+use super::trouble::with_timeout;
 use super::{Engine, labels};
 
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Engine {
     /// Whether a container has completed. Updates its restart policy to match.
@@ -25,7 +25,7 @@ impl Engine {
         &self,
         id: &str,
         found: &ContainerInspectResponse,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, StepError> {
         let own_labels = found.config.as_ref().and_then(|it| it.labels.as_ref());
         let state = found
             .state
@@ -48,13 +48,13 @@ impl Engine {
             let call = self
                 .docker
                 .update_container(id, ContainerUpdateBody { restart_policy, ..Default::default() });
-            within(LIMIT, "set restart policy", call).await?;
+            with_timeout(TIMEOUT, "set restart policy", call).await?;
         }
         Ok(wanted == Policy::NO)
     }
 
     /// The starts, stops and exits of a container that the engine still remembers, oldest first.
-    async fn lifecycle(&self, id: &str) -> Result<Vec<String>, Trouble> {
+    async fn lifecycle(&self, id: &str) -> Result<Vec<String>, StepError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let actions = ["start", "kill", "stop", "die"].map(str::to_owned).to_vec();
         let options = EventsOptions {
@@ -66,7 +66,7 @@ impl Engine {
             ])),
         };
         let events = self.docker.events(Some(options)).map_ok(|it| it.action.unwrap_or_default());
-        within(LIMIT, "list events", events.try_collect()).await
+        with_timeout(TIMEOUT, "list events", events.try_collect()).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Connecting, with the API version settled anew each time (R36): an engine may have been replaced by another one.
+//! Connects to the engine, negotiating the API version each time because the engine may have been replaced (R36).
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,42 +8,40 @@ use std::time::Duration;
 use bollard::models::SystemInfo;
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker};
 use host_proto::message::DockerFacts;
-use reconcile::{Trouble, TroubleKind};
+use reconcile::{StepError, StepErrorKind};
 
-use super::trouble::within;
+use super::trouble::with_timeout;
 use super::{Engine, EngineOptions};
 
-/// For an answer about the engine itself.
-const QUICK: Duration = Duration::from_secs(10);
-/// Longest wait of the library for the head of an answer. Our own limits, which differ by call, are shorter.
-const LIBRARY_LIMIT_S: u64 = 3600;
+/// Timeout for `/version` and `/info`.
+const INFO_TIMEOUT: Duration = Duration::from_secs(10);
+/// The client library's timeout for response headers. The per-call timeouts are shorter.
+const CLIENT_TIMEOUT_S: u64 = 3600;
 
 /// A version of the engine's API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ApiVersion {
-    /// As in 1.41.
     pub major: u16,
-    /// As in 1.41.
     pub minor: u16,
 }
 
 impl ApiVersion {
-    /// The oldest that has all that is needed: Docker 20.10.
+    /// The oldest supported version: Docker 20.10.
     pub const OLDEST: Self = Self { major: 1, minor: 41 };
-    /// The newest whose changes were read.
+    /// The newest version whose changes were reviewed.
     pub const NEWEST: Self = Self { major: 1, minor: 52 };
     /// A subpath of a volume can be mounted: Docker 26.
     pub(crate) const VOLUME_SUBPATH: Self = Self { major: 1, minor: 45 };
-    /// Which network is a container's way out can be said; direct routing is refused unless it is allowed.
+    /// Adds gateway priorities. Direct routing is blocked unless explicitly allowed.
     pub(crate) const GATEWAY_PRIORITY: Self = Self { major: 1, minor: 48 };
-    /// Interfaces can be named that direct routing is allowed from.
+    /// Adds trusted interfaces for direct routing.
     pub(crate) const TRUSTED_INTERFACES: Self = Self { major: 1, minor: 50 };
 
-    /// The containerd image store tells which repositories an image came from or went to.
+    /// The containerd image store reports which repositories an image was pulled from or pushed to.
     pub(crate) const IMAGE_IDENTITY: Self = Self { major: 1, minor: 53 };
 
-    /// The version to speak with an engine that knows these, or why there is none.
-    fn settle(oldest: Self, newest: Self) -> Result<Self, String> {
+    /// Chooses the version to use with an engine that supports `oldest` to `newest`.
+    fn negotiate(oldest: Self, newest: Self) -> Result<Self, String> {
         let chosen = newest.min(Self::NEWEST);
         if newest < Self::OLDEST {
             Err(format!(
@@ -78,12 +76,12 @@ impl FromStr for ApiVersion {
     }
 }
 
-/// What an engine says of itself.
+/// Information about the engine.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EngineInfo {
     /// For `hello`.
     pub facts: DockerFacts,
-    /// Containers, foreign ones too.
+    /// Number of containers, including foreign ones.
     pub containers: u64,
     /// Such as `name=rootless` and `name=selinux`.
     pub security_options: Vec<String>,
@@ -92,8 +90,8 @@ pub struct EngineInfo {
 }
 
 impl EngineInfo {
-    /// The part that the engine's `/info` tells.
-    pub fn of(info: SystemInfo) -> Self {
+    /// Converts the engine's `/info` response.
+    pub fn from_system_info(info: SystemInfo) -> Self {
         let limits =
             [("memory", info.memory_limit), ("CPU", info.cpu_cfs_quota), ("process", info.pids_limit)];
         let facts = DockerFacts {
@@ -117,23 +115,22 @@ impl EngineInfo {
 }
 
 impl Engine {
-    /// Connects and settles the version.
+    /// Connects and negotiates the API version.
     ///
     /// # Errors
-    ///
-    /// [`TroubleKind::Unavailable`] while nothing answers, [`TroubleKind::Refused`] when there is no common version.
-    pub async fn connect(options: EngineOptions) -> Result<Self, Trouble> {
+    /// `Unavailable` if the engine does not respond, `Refused` if there is no common version.
+    pub async fn connect(options: EngineOptions) -> Result<Self, StepError> {
         let socket = options.socket.to_string_lossy().into_owned();
-        let docker = Docker::connect_with_unix(&socket, LIBRARY_LIMIT_S, API_DEFAULT_VERSION)
-            .map_err(|error| super::trouble::of("connect", error))?;
-        // Without a version in the path every engine answers this one.
-        let version = within(QUICK, "version", docker.version()).await?;
+        let docker = Docker::connect_with_unix(&socket, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION)
+            .map_err(|error| super::trouble::classify("connect", error))?;
+        // Every engine answers this request without a version in the path.
+        let version = with_timeout(INFO_TIMEOUT, "version", docker.version()).await?;
         let newest = version.api_version.unwrap_or_default();
         let oldest = version.min_api_version.unwrap_or_else(|| newest.clone());
         let api = oldest
             .parse()
-            .and_then(|oldest| ApiVersion::settle(oldest, newest.parse()?))
-            .map_err(|text| Trouble { text, kind: TroubleKind::Refused })?;
+            .and_then(|oldest| ApiVersion::negotiate(oldest, newest.parse()?))
+            .map_err(|text| StepError { text, kind: StepErrorKind::Refused })?;
         let docker = docker.with_request_modifier(move |request| url_safe_auth(versioned(request, api)));
         Ok(Self {
             docker,
@@ -150,12 +147,12 @@ impl Engine {
         })
     }
 
-    /// Asks the engine about itself.
-    pub async fn info(&self) -> Result<EngineInfo, Trouble> {
-        let version = within(QUICK, "version", self.docker.version()).await?;
-        let info = within(QUICK, "info", self.docker.info()).await?;
+    /// Queries the engine's version and system information.
+    pub async fn info(&self) -> Result<EngineInfo, StepError> {
+        let version = with_timeout(INFO_TIMEOUT, "version", self.docker.version()).await?;
+        let info = with_timeout(INFO_TIMEOUT, "info", self.docker.info()).await?;
         let containerd_root = super::storage::containerd_root(&info).await;
-        let info = EngineInfo::of(info);
+        let info = EngineInfo::from_system_info(info);
         let facts = DockerFacts {
             version: version.version.unwrap_or_default(),
             api_min: version.min_api_version.unwrap_or_default(),
@@ -204,12 +201,12 @@ mod tests {
     }
 
     #[test]
-    fn r36_the_newest_common_version_is_spoken() {
-        assert_eq!(ApiVersion::settle(api("1.12"), api("1.41")), Ok(api("1.41")));
-        assert_eq!(ApiVersion::settle(api("1.44"), api("1.51")), Ok(api("1.51")));
-        assert_eq!(ApiVersion::settle(api("1.44"), api("1.99")), Ok(ApiVersion::NEWEST));
-        assert!(ApiVersion::settle(api("1.12"), api("1.40")).unwrap_err().contains("1.41"));
-        assert!(ApiVersion::settle(api("1.90"), api("1.99")).unwrap_err().contains("1.90"));
+    fn r36_negotiates_the_newest_common_version() {
+        assert_eq!(ApiVersion::negotiate(api("1.12"), api("1.41")), Ok(api("1.41")));
+        assert_eq!(ApiVersion::negotiate(api("1.44"), api("1.51")), Ok(api("1.51")));
+        assert_eq!(ApiVersion::negotiate(api("1.44"), api("1.99")), Ok(ApiVersion::NEWEST));
+        assert!(ApiVersion::negotiate(api("1.12"), api("1.40")).unwrap_err().contains("1.41"));
+        assert!(ApiVersion::negotiate(api("1.90"), api("1.99")).unwrap_err().contains("1.90"));
         assert!("1".parse::<ApiVersion>().is_err());
     }
 }

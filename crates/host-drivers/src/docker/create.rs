@@ -6,19 +6,19 @@ use std::time::Duration;
 use bollard::models::{ContainerCreateBody, ImageConfig, Mount, MountType};
 use host_proto::DesiredState;
 use host_proto::desired::{MountSource, ReplicaSpec, Volume, is_sha256};
-use reconcile::Trouble;
+use reconcile::StepError;
 
-use super::trouble::{refused, within};
+use super::trouble::{refused, with_timeout};
 use super::{ApiVersion, Engine, spec};
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Entrypoints that refuse to run unless they are process 1: s6-overlay and systemd.
 const INIT_SYSTEMS: [&str; 3] = ["init", "s6-init", "systemd"];
 
 impl Engine {
     /// Where the files of a volume are on the host.
-    pub async fn mountpoint(&self, name: &str) -> Result<PathBuf, Trouble> {
-        Ok(within(LIMIT, "inspect volume", self.docker.inspect_volume(name)).await?.mountpoint.into())
+    pub async fn mountpoint(&self, name: &str) -> Result<PathBuf, StepError> {
+        Ok(with_timeout(TIMEOUT, "inspect volume", self.docker.inspect_volume(name)).await?.mountpoint.into())
     }
 
     /// Mounts inherited anonymous volumes, and leaves process 1 to an image with its own init system.
@@ -58,7 +58,7 @@ impl Engine {
         desired: &DesiredState,
         spec: &ReplicaSpec,
         body: &mut ContainerCreateBody,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), StepError> {
         let requests = body.host_config.iter_mut().flat_map(|it| it.mounts.iter_mut().flatten());
         for (mount, request) in spec.mounts.iter().zip(requests) {
             let MountSource::Volume { volume_id } = &mount.source else { continue };
@@ -70,17 +70,18 @@ impl Engine {
                 mount.options.subpath.as_ref().filter(|_| self.api < ApiVersion::VOLUME_SUBPATH)
             {
                 request.source = Some(self.bind_source(volume, subpath).await?);
-                (request.typ, request.volume_options) = (Some(MountType::BIND), None);
+                request.typ = Some(MountType::BIND);
+                request.volume_options = None;
             }
         }
         Ok(())
     }
 
     /// A volume that somebody else created can be a host path under another name.
-    async fn check_existing(&self, volume: &Volume, spec: &ReplicaSpec) -> Result<(), Trouble> {
+    async fn check_existing(&self, volume: &Volume, spec: &ReplicaSpec) -> Result<(), StepError> {
         let name = &volume.name;
-        let what = format!("external volume {name} (create it with: docker volume create {name})");
-        let found = within(LIMIT, &what, self.docker.inspect_volume(name)).await?;
+        let operation = format!("external volume {name} (create it with: docker volume create {name})");
+        let found = with_timeout(TIMEOUT, &operation, self.docker.inspect_volume(name)).await?;
         let actual =
             Volume { driver: found.driver, options: found.options.into_iter().collect(), ..volume.clone() };
         let host_access = spec.host_access && self.options.permits_host_access();
@@ -89,14 +90,14 @@ impl Engine {
                 "volume {name} is private to a project; share a volume by giving it a name:"
             )));
         }
-        spec::volume_options(&self.options, &actual, host_access)
-            .map(drop)
-            .map_err(|why| refused(format!("volume {name} needs host access (--allow-host-access): {why}")))
+        spec::volume_options(&self.options, &actual, host_access).map(drop).map_err(|reason| {
+            refused(format!("volume {name} needs host access (--allow-host-access): {reason}"))
+        })
     }
 
     /// The engine follows symbolic links in a bind source at every start. A container that can write to a parent of the
     /// source could therefore point it anywhere on the host.
-    async fn bind_source(&self, volume: &Volume, subpath: &str) -> Result<String, Trouble> {
+    async fn bind_source(&self, volume: &Volume, subpath: &str) -> Result<String, StepError> {
         let mut writable = volume.uploads.iter().filter(|it| it.writable);
         let nested = writable.any(|outer| {
             volume.uploads.iter().any(|it| {

@@ -1,4 +1,5 @@
-//! Registry credentials from the Docker credential helpers of the host. They are asked for each pull, so passwords may expire.
+//! Registry credentials from the host's Docker credential helpers. They are queried for each pull, so passwords may
+//! expire.
 
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -20,10 +21,10 @@ const TOKEN_USER: &str = "<token>";
 pub(super) async fn credentials(registry: &str) -> Result<Option<DockerCredentials>, String> {
     // systemd sets no HOME for system services.
     let home = PathBuf::from(env::var_os("HOME").unwrap_or_else(|| "/root".into()));
-    let folder = env::var_os("DOCKER_CONFIG").map_or_else(|| home.join(".docker"), PathBuf::from);
-    let Ok(config) = tokio::fs::read(folder.join("config.json")).await else { return Ok(None) };
+    let dir = env::var_os("DOCKER_CONFIG").map_or_else(|| home.join(".docker"), PathBuf::from);
+    let Ok(config) = tokio::fs::read(dir.join("config.json")).await else { return Ok(None) };
     let config = serde_json::from_slice(&config)
-        .map_err(|error| format!("invalid {}/config.json: {error}", folder.display()))?;
+        .map_err(|error| format!("invalid {}/config.json: {error}", dir.display()))?;
     let server = if registry == "docker.io" { "https://index.docker.io/v1/" } else { registry };
     let Some(program) = helper(&config, server) else { return Ok(None) };
     let run = async {
@@ -35,9 +36,9 @@ pub(super) async fn credentials(registry: &str) -> Result<Option<DockerCredentia
             let _ = input.write_all(server.as_bytes()).await;
         }
         let output = child.wait_with_output().await?;
-        answer(output.status.success(), &String::from_utf8_lossy(&output.stdout), server)
+        parse_output(output.status.success(), &String::from_utf8_lossy(&output.stdout), server)
     };
-    let found = tokio::time::timeout(TIMEOUT, run).await.unwrap_or_else(|late| Err(late.into()));
+    let found = tokio::time::timeout(TIMEOUT, run).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     found.map_err(|error| format!("{program} on the host failed: {error}"))
 }
 
@@ -47,8 +48,8 @@ fn helper(config: &Value, server: &str) -> Option<String> {
     (!name.is_empty()).then(|| format!("docker-credential-{name}"))
 }
 
-/// The output may hold a secret, so no error repeats it.
-fn answer(succeeded: bool, output: &str, server: &str) -> io::Result<Option<DockerCredentials>> {
+/// Parses a helper's output. It may hold a secret, so no error repeats it.
+fn parse_output(succeeded: bool, output: &str, server: &str) -> io::Result<Option<DockerCredentials>> {
     if output.trim() == NOT_FOUND {
         return Ok(None);
     }
@@ -86,14 +87,15 @@ mod tests {
 
     #[test]
     fn a_helper_gives_a_password_a_token_or_nothing_and_errors_hold_no_secret() {
-        let given = |user| {
-            let found =
-                answer(true, &json!({"Username": user, "Secret": "s3"}).to_string(), "r").unwrap().unwrap();
+        let fields_for = |user| {
+            let found = parse_output(true, &json!({"Username": user, "Secret": "s3"}).to_string(), "r")
+                .unwrap()
+                .unwrap();
             [found.username, found.password, found.identitytoken].map(Option::unwrap_or_default)
         };
-        assert_eq!(given("AWS"), ["AWS", "s3", ""]);
-        assert_eq!(given("<token>"), ["", "", "s3"]);
-        assert!(answer(false, &format!("{NOT_FOUND}\n"), "r").unwrap().is_none());
-        assert!(!answer(true, r#"{"Secret": "s3""#, "r").unwrap_err().to_string().contains("s3"));
+        assert_eq!(fields_for("AWS"), ["AWS", "s3", ""]);
+        assert_eq!(fields_for("<token>"), ["", "", "s3"]);
+        assert!(parse_output(false, &format!("{NOT_FOUND}\n"), "r").unwrap().is_none());
+        assert!(!parse_output(true, r#"{"Secret": "s3""#, "r").unwrap_err().to_string().contains("s3"));
     }
 }

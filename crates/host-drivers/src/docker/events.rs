@@ -1,5 +1,6 @@
-//! What an engine says has happened. A hint only: the stream ends or falls silent when the engine starts again, and some
-//! events are never sent. So hints carry no decision, the caller lists everything on each, and also without one (R37).
+//! Turns engine events into hints to reconcile. The stream ends or stalls when the engine restarts, and some events are
+//! never sent. Hints therefore decide nothing: the caller lists all containers on each hint, and periodically without
+//! one (R37).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,38 +14,38 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Engine, labels};
 
-/// Events that follow each other this closely make one hint.
+/// Events within this interval are merged into one hint.
 const DEBOUNCE: Duration = Duration::from_millis(150);
-/// However many there are, a hint waits no longer.
-const DEBOUNCE_MOST: Duration = Duration::from_secs(1);
-/// A stream that said nothing for this long is opened anew, unless another time is said. What one that died unnoticed would
-/// have told is found by the list of every pass.
-pub const SILENCE: Duration = Duration::from_secs(1800);
-/// The new one begins so long before, as the engine counts in seconds.
+/// Maximum delay of a hint during a burst of events.
+const MAX_DEBOUNCE: Duration = Duration::from_secs(1);
+/// Default idle time after which the stream is reopened. Events lost on a dead stream are covered by each pass's
+/// container list.
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(1800);
+/// How far back the reopened stream starts, because the engine counts in whole seconds.
 const OVERLAP: Duration = Duration::from_secs(2);
-/// Pause before a stream that ended is opened again.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Delay before reopening a stream that ended.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
-/// Something happened: look again.
+/// A signal that the host should be observed again.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Hint {
-    /// Containers that ended or changed, by the engine's id.
-    pub suspects: BTreeSet<String>,
-    /// A network or volume was made or removed.
+    /// Engine ids of the containers that exited or changed.
+    pub changed: BTreeSet<String>,
+    /// Whether a network or volume was created or removed.
     pub lists: bool,
-    /// The stream was opened anew: anything may have happened meanwhile, and it may be another engine.
+    /// Whether the stream was reopened, so events may be lost and the engine may have changed.
     pub reopened: bool,
 }
 
 impl Hint {
-    fn take(&mut self, event: &EventMessage, engine: &Engine) {
+    fn add_event(&mut self, event: &EventMessage, engine: &Engine) {
         let actor = event.actor.as_ref();
         match event.typ {
             Some(EventMessageTypeEnum::CONTAINER) => {
                 let host = actor.and_then(|actor| actor.attributes.as_ref()?.get(labels::HOST));
                 let is_health = event.action.as_deref().is_some_and(|it| it.starts_with("health_status"));
                 if host.map(String::as_str) == Some(engine.host().as_str()) || !is_health {
-                    self.suspects.extend(actor.and_then(|actor| actor.id.clone()));
+                    self.changed.extend(actor.and_then(|actor| actor.id.clone()));
                 }
             }
             _ => self.lists = true,
@@ -56,47 +57,48 @@ impl Hint {
     }
 }
 
-/// Reads events until nobody takes the hints any more, and opens the stream again whenever it ends, and after a silence.
-pub async fn watch(engine: Arc<Engine>, hints: mpsc::Sender<Hint>, silence: Duration) {
+/// Reads events until the hint receiver is dropped. Reopens the stream when it ends or is idle for `idle_timeout`.
+pub async fn watch(engine: Arc<Engine>, hints: mpsc::Sender<Hint>, idle_timeout: Duration) {
     let mut since = None;
-    // Whoever takes this lists everything: after the stream was asked for, so that nothing falls between the two.
-    let anew = || Hint { reopened: true, lists: true, ..Hint::default() };
-    let mut opened = anew();
+    // The receiver lists everything on this hint. It is sent after the stream is requested, so no change falls in
+    // between.
+    let reopened_hint = || Hint { reopened: true, lists: true, ..Hint::default() };
+    let mut opened = reopened_hint();
     loop {
         let end = tokio::select! {
-            end = read(&engine, &hints, silence, &mut since, opened) => end,
+            end = read(&engine, &hints, idle_timeout, &mut since, opened) => end,
             () = hints.closed() => return,
         };
         match end {
-            // Its connection stood all the time, so it is the same engine, and what falls between the two is told again.
-            End::Silent => {
+            // The connection stayed open, so it is the same engine, and the overlap replays any events in between.
+            StreamEnd::Idle => {
                 opened = Hint::default();
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 since = i64::try_from(now.saturating_sub(OVERLAP).as_secs()).ok();
             }
-            End::Gone => {
-                opened = anew();
-                sleep(PAUSE).await;
+            StreamEnd::Closed => {
+                opened = reopened_hint();
+                sleep(RECONNECT_DELAY).await;
             }
         }
     }
 }
 
 /// How reading a stream ended.
-enum End {
-    /// It stands, and said nothing for long.
-    Silent,
-    /// It ended, or nobody takes its hints.
-    Gone,
+enum StreamEnd {
+    /// The stream is open but was idle for too long.
+    Idle,
+    /// The stream ended, or the hint receiver was dropped.
+    Closed,
 }
 
 async fn read(
     engine: &Engine,
     hints: &mpsc::Sender<Hint>,
-    silence: Duration,
+    idle_timeout: Duration,
     since: &mut Option<i64>,
     opened: Hint,
-) -> End {
+) -> StreamEnd {
     let options = EventsOptions {
         since: since.map(|second| second.to_string()),
         until: None,
@@ -106,30 +108,30 @@ async fn read(
     let mut first = (!opened.is_empty()).then(Instant::now);
     let mut hint = opened;
     loop {
-        let overdue = first.is_some_and(|first| first.elapsed() >= DEBOUNCE_MOST);
+        let overdue = first.is_some_and(|first| first.elapsed() >= MAX_DEBOUNCE);
         if overdue && !flush(hints, &mut hint, &mut first).await {
-            return End::Gone;
+            return StreamEnd::Closed;
         }
-        let wait = if first.is_some() { DEBOUNCE } else { silence };
+        let wait = if first.is_some() { DEBOUNCE } else { idle_timeout };
         match timeout(wait, events.next()).await {
             Ok(Some(Ok(event))) => {
                 *since = event.time.or(*since);
-                hint.take(&event, engine);
+                hint.add_event(&event, engine);
                 if !hint.is_empty() {
                     first.get_or_insert_with(Instant::now);
                 }
             }
-            // The engine went away, or says something that is not understood: look.
+            // The engine disconnected or sent an unreadable event, so trigger an observation.
             Ok(Some(Err(_)) | None) => {
                 let _ = hints.send(hint).await;
-                return End::Gone;
+                return StreamEnd::Closed;
             }
             Err(_) if first.is_some() => {
                 if !flush(hints, &mut hint, &mut first).await {
-                    return End::Gone;
+                    return StreamEnd::Closed;
                 }
             }
-            Err(_) => return End::Silent,
+            Err(_) => return StreamEnd::Idle,
         }
     }
 }
@@ -139,7 +141,7 @@ async fn flush(hints: &mpsc::Sender<Hint>, hint: &mut Hint, first: &mut Option<I
     hints.send(std::mem::take(hint)).await.is_ok()
 }
 
-/// Health checks make three events at each turn; the engine is asked for those only that change what a list shows.
+/// Each health check produces three events, so request only those that change the container list.
 fn filters() -> HashMap<String, Vec<String>> {
     let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
     HashMap::from([

@@ -16,13 +16,13 @@ use host_proto::desired::{DesiredState, ReplicaSpec};
 use host_proto::stream::{Channel, ExecOpen, TerminalSize};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use reconcile::Trouble;
+use reconcile::StepError;
 use tokio::io::AsyncWrite;
 
-use super::trouble::{retry, within};
+use super::trouble::{retryable, with_timeout};
 use super::{ApiVersion, Engine, spec};
 
-const LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a process has between the first signal and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
 /// The first API version that creates a terminal with a size.
@@ -65,16 +65,16 @@ impl Engine {
     }
 
     /// Starts a command in a container.
-    pub async fn exec(&self, container: &str, open: &ExecOpen) -> Result<Exec, Trouble> {
+    pub async fn exec(&self, container: &str, open: &ExecOpen) -> Result<Exec, StepError> {
         let mut command = open.command.clone();
         if command.is_empty() {
             if !self.has_shell(container).await {
-                return Err(retry("the image has no /bin/sh; name a command to run".to_owned()));
+                return Err(retryable("the image has no /bin/sh; name a command to run".to_owned()));
             }
             command = ["/bin/sh", "-c", SHELL].map(str::to_owned).to_vec();
         }
         let late_size = open.tty.filter(|_| self.api < CONSOLE_SIZE);
-        // A resize after the start would race with the command's first look at the terminal.
+        // A resize after the start would race with the command's first read of the terminal size.
         if let Some(TerminalSize { cols, rows }) = late_size
             && self.has_shell(container).await
         {
@@ -97,20 +97,20 @@ impl Engine {
             working_dir: open.workdir.clone(),
             ..ExecConfig::default()
         };
-        let id = within(LIMIT, "exec", self.docker.create_exec(container, config)).await?.id;
+        let id = with_timeout(TIMEOUT, "exec", self.docker.create_exec(container, config)).await?.id;
         // With `tty: false` the engine frames terminal output too. The library would misread raw output that starts
         // with a byte below 3.
         let options = StartExecOptions { detach: false, tty: false, output_capacity: Some(80 << 10) };
-        let started = within(LIMIT, "exec", self.docker.start_exec(&id, Some(options))).await?;
+        let started = with_timeout(TIMEOUT, "exec", self.docker.start_exec(&id, Some(options))).await?;
         let StartExecResults::Attached { output, input } = started else {
-            return Err(retry("exec: the engine did not attach".to_owned()));
+            return Err(retryable("exec: the engine did not attach".to_owned()));
         };
         let session = Session { container: container.to_owned(), leader: None };
         let (docker, tty) = (self.docker.clone(), open.tty.is_some());
         let mut process = Process { docker, id, session, tty, exited: AtomicBool::new(false) };
         let started = process.until(|it| it.pid.is_some_and(|pid| pid > 0) || it.exit_code.is_some());
-        let started = tokio::time::timeout(LIMIT, started).await;
-        let pid = started.map_err(|_| retry("exec: the command did not start in time".to_owned()))??.pid;
+        let started = tokio::time::timeout(TIMEOUT, started).await;
+        let pid = started.map_err(|_| retryable("exec: the command did not start in time".to_owned()))??.pid;
         process.session.leader = pid.and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 1);
         if let Some(size) = late_size {
             process.resize(size).await;
@@ -127,7 +127,9 @@ impl Engine {
 
     async fn has_shell(&self, container: &str) -> bool {
         let path = ContainerArchiveInfoOptions { path: "/bin/sh".to_owned() };
-        within(LIMIT, "stat", self.docker.get_container_archive_info(container, Some(path))).await.is_ok()
+        with_timeout(TIMEOUT, "stat", self.docker.get_container_archive_info(container, Some(path)))
+            .await
+            .is_ok()
     }
 }
 
@@ -135,7 +137,7 @@ impl Process {
     /// Resizes the terminal. A process that has ended is no error.
     pub async fn resize(&self, size: TerminalSize) {
         let size = ResizeExecOptions { height: size.rows, width: size.cols };
-        let _ = within(LIMIT, "resize", self.docker.resize_exec(&self.id, size)).await;
+        let _ = with_timeout(TIMEOUT, "resize", self.docker.resize_exec(&self.id, size)).await;
     }
 
     /// Sends a signal, named without `SIG`, to the process group.
@@ -151,21 +153,21 @@ impl Process {
     }
 
     /// Waits for the exit code.
-    pub async fn exit_code(&self) -> Result<i32, Trouble> {
+    pub async fn exit_code(&self) -> Result<i32, StepError> {
         let code = self.until(|it| it.running != Some(true) && it.exit_code.is_some()).await?.exit_code;
         self.exited.store(true, Ordering::Relaxed);
         Ok(code.and_then(|code| i32::try_from(code).ok()).unwrap_or(255))
     }
 
-    async fn until(&self, done: fn(&ExecInspectResponse) -> bool) -> Result<ExecInspectResponse, Trouble> {
-        let mut pause = Duration::from_millis(5);
+    async fn until(&self, done: fn(&ExecInspectResponse) -> bool) -> Result<ExecInspectResponse, StepError> {
+        let mut delay = Duration::from_millis(5);
         loop {
-            let found = within(LIMIT, "exec", self.docker.inspect_exec(&self.id)).await?;
+            let found = with_timeout(TIMEOUT, "exec", self.docker.inspect_exec(&self.id)).await?;
             if done(&found) {
                 return Ok(found);
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 3 / 2).min(Duration::from_millis(500));
+            tokio::time::sleep(delay).await;
+            delay = (delay * 3 / 2).min(Duration::from_millis(500));
         }
     }
 }

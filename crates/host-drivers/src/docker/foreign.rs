@@ -1,4 +1,4 @@
-//! Containers that are not ours: reading them for the inventory, and suspending and resuming those that are adopted.
+//! Foreign containers: reads them for the inventory, and suspends and resumes adopted ones.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{MutexGuard, PoisonError};
@@ -7,14 +7,14 @@ use std::time::Duration;
 use bollard::models::{ContainerSummary, ContainerUpdateBody, RestartPolicy};
 use bollard::query_parameters::{InspectContainerOptions, StartContainerOptions};
 use host_proto::inventory::{ComposeService, ForeignContainer};
-use reconcile::Trouble;
+use reconcile::StepError;
 use reconcile::takeover::NO_RESTART;
 
-use super::trouble::{refused, within};
+use super::trouble::{refused, with_timeout};
 use super::{Engine, list};
 
-const LIMIT: Duration = Duration::from_secs(120);
-const INSPECT_LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(120);
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads a container that belongs to a Compose project, or that runs and mounts something.
 pub(super) fn container(summary: ContainerSummary) -> Option<ForeignContainer> {
@@ -54,8 +54,8 @@ impl Engine {
         foreign: &mut [ForeignContainer],
         changed: &BTreeSet<String>,
     ) {
-        let there: BTreeSet<String> = foreign.iter().map(|it| it.id.clone()).collect();
-        self.policies().retain(|id, _| there.contains(id) && !changed.contains(id));
+        let present: BTreeSet<String> = foreign.iter().map(|it| it.id.clone()).collect();
+        self.policies().retain(|id, _| present.contains(id) && !changed.contains(id));
         for ForeignContainer { id, compose, .. } in foreign {
             let Some(compose) = compose else { continue };
             let cached = self.policies().get(id).cloned();
@@ -63,7 +63,7 @@ impl Engine {
                 Some(policy) => Some(policy),
                 None => self.restart_policy(id).await,
             };
-            // A suspend or resume that ended meanwhile knows better.
+            // Prefer the value from a suspend or resume that ended meanwhile.
             compose.restart =
                 policy.map(|it| self.policies().entry(id.clone()).or_insert(it).clone()).unwrap_or_default();
         }
@@ -79,7 +79,7 @@ impl Engine {
 
     async fn restart_policy(&self, id: &str) -> Option<String> {
         let call = self.docker.inspect_container(id, None::<InspectContainerOptions>);
-        let policy = within(INSPECT_LIMIT, "inspect", call)
+        let policy = with_timeout(INSPECT_TIMEOUT, "inspect", call)
             .await
             .ok()?
             .host_config?
@@ -93,7 +93,7 @@ impl Engine {
         })
     }
 
-    async fn set_restart_policy(&self, id: &str, policy: &str) -> Result<(), Trouble> {
+    async fn set_restart_policy(&self, id: &str, policy: &str) -> Result<(), StepError> {
         if !self.options.permits_host_access() {
             let text = "adoption needs host access; run on this host: sudo muster agent host-access allow";
             return Err(refused(text.to_owned()));
@@ -103,21 +103,22 @@ impl Engine {
         let restart_policy = Some(RestartPolicy { name, maximum_retry_count: count.parse().ok() });
         let call =
             self.docker.update_container(id, ContainerUpdateBody { restart_policy, ..Default::default() });
-        within(LIMIT, "set restart policy", call).await?;
+        with_timeout(TIMEOUT, "set restart policy", call).await?;
         self.policies().insert(id.to_owned(), policy.to_owned());
         Ok(())
     }
 
-    pub(super) async fn suspend(&self, id: &str) -> Result<(), Trouble> {
+    pub(super) async fn suspend(&self, id: &str) -> Result<(), StepError> {
         self.set_restart_policy(id, NO_RESTART).await?;
         self.resumed().remove(id);
         self.stop(id, None).await
     }
 
-    pub(super) async fn resume(&self, id: &str, policy: &str, start: bool) -> Result<(), Trouble> {
+    pub(super) async fn resume(&self, id: &str, policy: &str, start: bool) -> Result<(), StepError> {
         self.set_restart_policy(id, policy).await?;
         if start {
-            within(LIMIT, "start", self.docker.start_container(id, None::<StartContainerOptions>)).await?;
+            with_timeout(TIMEOUT, "start", self.docker.start_container(id, None::<StartContainerOptions>))
+                .await?;
             self.resumed().insert(id.to_owned());
         }
         Ok(())

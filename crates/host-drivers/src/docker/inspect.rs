@@ -1,32 +1,32 @@
-//! A closer look at one container: when it was started, how it ended, what it printed last. It costs a call each, so it is
-//! taken when the list shows a change, and never of a container that goes on as it was.
+//! Inspects a container for its start time, exit status and last log lines. Each inspection costs a call, so it runs
+//! only when the container list shows a change.
 
 use std::time::Duration;
 
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum, HealthStatusEnum};
 use bollard::query_parameters::InspectContainerOptions;
 use host_proto::report::HealthState;
-use reconcile::{Container, ContainerState, Details, Trouble};
+use reconcile::{Container, ContainerState, Details, StepError};
 
 use super::Engine;
-use super::trouble::within;
+use super::trouble::with_timeout;
 
-const LIMIT: Duration = Duration::from_secs(10);
-/// Lines that are shown of a container that failed.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of log lines reported for a failed container.
 const LAST_LINES: usize = 10;
-/// Longest of them that is shown, in characters.
-const LINE_CHARS: usize = 500;
+/// Maximum length of each line, in characters.
+const MAX_LINE_CHARS: usize = 500;
 
 impl Engine {
-    /// Looks at a container closely: what the list does not show, its health when it runs, and its image reference. Its last lines are read
-    /// when it failed.
+    /// Inspects a container. Returns its details, its health if it is running, and its image reference. Reads its last
+    /// log lines if it failed.
     pub(crate) async fn details(
         &self,
         container: &Container,
-    ) -> Result<(Details, Option<HealthState>, String), Trouble> {
+    ) -> Result<(Details, Option<HealthState>, String), StepError> {
         let call = self.docker.inspect_container(&container.id, None::<InspectContainerOptions>);
-        let found = within(LIMIT, "inspect", call).await?;
-        let runs = running(&found);
+        let found = with_timeout(TIMEOUT, "inspect", call).await?;
+        let live_health = health_if_running(&found);
         let reference = found.config.as_ref().and_then(|it| it.image.clone()).unwrap_or_default();
         let completed = self.track_completion(&container.id, &found).await?;
         let warning = self.warnings().get(&container.id).cloned();
@@ -34,24 +34,24 @@ impl Engine {
         if failed(container, &details) {
             let lines = self.last_lines(&container.id, LAST_LINES).await.unwrap_or_default();
             details.last_log_lines =
-                lines.iter().map(|line| line.chars().take(LINE_CHARS).collect()).collect();
+                lines.iter().map(|line| line.chars().take(MAX_LINE_CHARS).collect()).collect();
         }
-        Ok((details, runs, reference))
+        Ok((details, live_health, reference))
     }
 }
 
-/// The health of a container that runs.
-fn running(found: &ContainerInspectResponse) -> Option<HealthState> {
+/// Returns the health of a running container.
+fn health_if_running(found: &ContainerInspectResponse) -> Option<HealthState> {
     let state = found.state.as_ref()?;
-    let runs = state.status == Some(ContainerStateStatusEnum::RUNNING);
-    let said = state.health.as_ref().and_then(|health| health.status);
-    let health = match said {
+    let is_running = state.status == Some(ContainerStateStatusEnum::RUNNING);
+    let status = state.health.as_ref().and_then(|health| health.status);
+    let health = match status {
         Some(HealthStatusEnum::STARTING) => HealthState::Starting,
         Some(HealthStatusEnum::HEALTHY) => HealthState::Healthy,
         Some(HealthStatusEnum::UNHEALTHY) => HealthState::Unhealthy,
         Some(HealthStatusEnum::NONE | HealthStatusEnum::EMPTY) | None => HealthState::None,
     };
-    runs.then_some(health)
+    is_running.then_some(health)
 }
 
 fn failed(container: &Container, details: &Details) -> bool {
@@ -59,15 +59,15 @@ fn failed(container: &Container, details: &Details) -> bool {
         container.state,
         ContainerState::Exited | ContainerState::Restarting | ContainerState::Dead | ContainerState::Created
     );
-    let badly =
+    let abnormal =
         details.exit_code.is_some_and(|code| code != 0) || details.error.is_some() || details.oom_killed;
-    (ended && badly) || details.restarts > 0 || container.health == HealthState::Unhealthy
+    (ended && abnormal) || details.restarts > 0 || container.health == HealthState::Unhealthy
 }
 
 fn details(found: ContainerInspectResponse) -> Details {
     let state = found.state.unwrap_or_default();
-    let never = |time: &String| time.starts_with("0001-");
-    // One that is started again and again "runs" for the engine also while it waits for its turn.
+    let is_zero_time = |time: &String| time.starts_with("0001-");
+    // The engine reports a restarting container as running even between attempts.
     let running = state.running.unwrap_or_default() && !state.restarting.unwrap_or_default();
     let check = state.health.filter(|it| it.status != Some(HealthStatusEnum::HEALTHY)).and_then(|health| {
         let last = health.log?.pop()?;
@@ -76,7 +76,7 @@ fn details(found: ContainerInspectResponse) -> Details {
         failed.then(|| format!("health check: {}", output.trim()))
     });
     Details {
-        started_at: state.started_at.filter(|time| !never(time)),
+        started_at: state.started_at.filter(|time| !is_zero_time(time)),
         exit_code: state.exit_code.filter(|_| !running),
         completed: false,
         oom_killed: state.oom_killed.unwrap_or_default(),

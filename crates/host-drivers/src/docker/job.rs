@@ -7,12 +7,12 @@ use bollard::models::ContainerStateStatusEnum as Status;
 use bollard::query_parameters::{InspectContainerOptions, ListContainersOptions, LogsOptions};
 use futures_util::StreamExt;
 use host_proto::id::ReplicaId;
-use reconcile::{Trouble, TroubleKind};
+use reconcile::{StepError, StepErrorKind};
 
-use super::trouble::{of, within};
+use super::trouble::{classify, with_timeout};
 use super::{Engine, labels, list};
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A job's container as it is now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,18 +31,19 @@ pub struct JobContainer {
 
 impl Engine {
     /// The container of a job, if there is one.
-    pub async fn job_container(&self, replica: &ReplicaId) -> Result<Option<JobContainer>, Trouble> {
+    pub async fn job_container(&self, replica: &ReplicaId) -> Result<Option<JobContainer>, StepError> {
         let wanted =
             vec![format!("{}={}", labels::HOST, self.host()), format!("{}={replica}", labels::REPLICA)];
         let filters = Some(HashMap::from([("label".to_owned(), wanted)]));
         let options = ListContainersOptions { all: true, filters, ..ListContainersOptions::default() };
-        let found = within(LIMIT, "list containers", self.docker.list_containers(Some(options))).await?;
+        let found =
+            with_timeout(TIMEOUT, "list containers", self.docker.list_containers(Some(options))).await?;
         let Some(container) = found.into_iter().find_map(|it| list::container(&self.options.files, it))
         else {
             return Ok(None);
         };
         let call = self.docker.inspect_container(&container.id, None::<InspectContainerOptions>);
-        let details = within(LIMIT, "inspect container", call).await?;
+        let details = with_timeout(TIMEOUT, "inspect container", call).await?;
         let state = details.state.unwrap_or_default();
         let requested: Vec<_> = details.host_config.and_then(|it| it.mounts).unwrap_or_default();
         let is_anonymous = |name: &String| requested.iter().all(|it| it.source.as_ref() != Some(name));
@@ -62,17 +63,17 @@ impl Engine {
         &self,
         container: &str,
         mut output: impl FnMut(&[u8]) + Send,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), StepError> {
         let options = LogsOptions { follow: true, stdout: true, stderr: true, ..LogsOptions::default() };
         let mut frames = self.docker.logs(container, Some(options));
         while let Some(frame) = frames.next().await {
-            output(frame.map_err(|error| of("logs", error))?.as_ref());
+            output(frame.map_err(|error| classify("logs", error))?.as_ref());
         }
         Ok(())
     }
 }
 
 /// Whether an error says nothing about the container, so that the same call can be made again.
-pub fn is_transient(trouble: &Trouble) -> bool {
-    trouble.kind == TroubleKind::Unavailable
+pub fn is_transient(error: &StepError) -> bool {
+    error.kind == StepErrorKind::Unavailable
 }

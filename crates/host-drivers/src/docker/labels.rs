@@ -1,49 +1,49 @@
-//! Labels: what is ours is known by them, never by a name alone.
+//! Labels on managed objects. Ownership is determined by labels, never by name alone.
 
 use std::collections::HashMap;
 
 use host_proto::desired::{Network, ReplicaSpec, RestartPolicy, Volume};
 use host_proto::id::HostId;
 
-/// Whose it is: the host's identifier. An object is ours exactly when this label has our identifier.
+/// The owning host's id. An object is managed exactly when this label has this host's id.
 pub const HOST: &str = "muster.host";
-/// What it is.
+/// The kind of object.
 pub const KIND: &str = "muster.kind";
 /// The value of [`KIND`] for containers of replicas.
 pub const REPLICA_KIND: &str = "replica";
-/// Which replica.
+/// The replica id.
 pub const REPLICA: &str = "muster.replica";
-/// Of which service, by identifier.
+/// The service id.
 pub const SERVICE: &str = "muster.service";
 /// The service's name.
 pub const SERVICE_NAME: &str = "muster.service_name";
 /// The project's name.
 pub const PROJECT: &str = "muster.project";
-/// In which release.
+/// The release id.
 pub const RELEASE: &str = "muster.release";
 /// The replica's number within its service.
 pub const NUMBER: &str = "muster.number";
-/// The name that the container was made with. An image that is made of a container takes all labels along, and so does
-/// every container of that image; the engine gives a name once.
+/// The name that the container was created with. An image committed from a container passes all its labels to new
+/// containers, but names are unique, so this identifies the original.
 pub const NAME: &str = "muster.name";
-/// What the container was made from.
+/// The spec hash that the container was created from.
 pub const SPEC_HASH: &str = "muster.spec_hash";
 /// Set on containers with the restart policy `UnlessCompleted`, which the engine does not have.
 pub const UNLESS_COMPLETED: &str = "muster.unless_completed";
-/// Which network.
+/// The network id.
 pub const NETWORK: &str = "muster.network";
-/// Which volume.
+/// The volume id.
 pub const VOLUME: &str = "muster.volume";
-/// What all our labels begin with.
+/// Prefix of all Muster labels.
 const PREFIX: &str = "muster.";
 
-/// Labels of a container: those of its owner, and ours, which cannot be overridden.
-pub(crate) fn of_replica(host: &HostId, spec: &ReplicaSpec) -> HashMap<String, String> {
-    let theirs = spec.labels.iter().filter(|(name, _)| !name.starts_with(PREFIX));
+/// Returns a container's labels: the user's, and Muster's, which cannot be overridden.
+pub(crate) fn for_replica(host: &HostId, spec: &ReplicaSpec) -> HashMap<String, String> {
+    let user_labels = spec.labels.iter().filter(|(name, _)| !name.starts_with(PREFIX));
     let mut labels: HashMap<String, String> =
-        theirs.map(|(name, value)| (name.clone(), value.clone())).collect();
+        user_labels.map(|(name, value)| (name.clone(), value.clone())).collect();
     let number = spec.number.to_string();
-    let ours = [
+    let managed_labels = [
         (HOST, host.as_str()),
         (KIND, REPLICA_KIND),
         (REPLICA, spec.replica_id.as_str()),
@@ -55,20 +55,18 @@ pub(crate) fn of_replica(host: &HostId, spec: &ReplicaSpec) -> HashMap<String, S
         (NAME, spec.name.as_str()),
         (SPEC_HASH, spec.spec_hash.as_str()),
     ];
-    labels.extend(owned(ours));
+    labels.extend(owned(managed_labels));
     if spec.restart.policy == RestartPolicy::UnlessCompleted {
         labels.extend(owned([(UNLESS_COMPLETED, "true")]));
     }
     labels
 }
 
-/// Labels of a network.
-pub(crate) fn of_network(host: &HostId, network: &Network) -> HashMap<String, String> {
+pub(crate) fn for_network(host: &HostId, network: &Network) -> HashMap<String, String> {
     owned([(HOST, host.as_str()), (NETWORK, network.id.as_str()), (PROJECT, network.project.as_str())])
 }
 
-/// Labels of a volume.
-pub(crate) fn of_volume(host: &HostId, volume: &Volume) -> HashMap<String, String> {
+pub(crate) fn for_volume(host: &HostId, volume: &Volume) -> HashMap<String, String> {
     owned([(HOST, host.as_str()), (VOLUME, volume.id.as_str())])
 }
 

@@ -1,4 +1,4 @@
-//! A container as it stands in a list, and networks and volumes by their labels.
+//! Converts the engine's container, network and volume lists, using their labels.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -8,22 +8,22 @@ use bollard::models::{
 use host_proto::id::{FileId, HostId};
 use host_proto::inventory::{Storage, StorageMount};
 use host_proto::report::HealthState;
-use reconcile::{Container, ContainerState, Listed, OfOther};
+use reconcile::{Container, ContainerState, EngineObjects, OtherHostObject};
 
-use super::{FilePlaces, labels, status};
+use super::{FileDirs, labels, status};
 
-/// Reads a container of ours. `None` for one that is no replica, whose labels say nothing that is understood, or that has
-/// them from one of ours that somebody copied: it is left alone then.
-pub(crate) fn container(places: &FilePlaces, summary: ContainerSummary) -> Option<Container> {
+/// Converts a managed container. Returns `None`, which leaves it alone, if it is not a replica, has invalid labels, or
+/// inherited them from a copied container.
+pub(crate) fn container(dirs: &FileDirs, summary: ContainerSummary) -> Option<Container> {
     let found = summary.labels.unwrap_or_default();
     let label = |name: &str| found.get(name).map(String::as_str);
     if label(labels::KIND) != Some(labels::REPLICA_KIND) {
         return None;
     }
-    // One without this label was made before there was one.
-    let is_its_own =
+    // Containers from older versions lack this label.
+    let is_original =
         |name: &String| label(labels::NAME).is_none_or(|own| name.trim_start_matches('/') == own);
-    let name = summary.names?.into_iter().find(is_its_own)?;
+    let name = summary.names?.into_iter().find(is_original)?;
     let text = summary.status.unwrap_or_default();
     let mounts = summary.mounts.unwrap_or_default();
     let networks = summary.network_settings.and_then(|settings| settings.networks).unwrap_or_default();
@@ -37,14 +37,14 @@ pub(crate) fn container(places: &FilePlaces, summary: ContainerSummary) -> Optio
         spec_hash: label(labels::SPEC_HASH)?.to_owned(),
         state: state(summary.state),
         health: match summary.health.and_then(|health| health.status) {
-            Some(said) => health(said),
+            Some(status) => health(status),
             None => status::health(&text),
         },
         exit_code: status::exit_code(&text),
         image: summary.image_id.unwrap_or_default(),
         networks: networks
             .into_iter()
-            .map(|(name, end)| (name, end.ip_address.and_then(|ip| ip.parse().ok())))
+            .map(|(name, endpoint)| (name, endpoint.ip_address.and_then(|ip| ip.parse().ok())))
             .collect(),
         volumes: volumes(&mounts),
         mounts: storage(&mounts),
@@ -57,7 +57,7 @@ pub(crate) fn container(places: &FilePlaces, summary: ContainerSummary) -> Optio
                 ))
             })
             .collect(),
-        files: mounts.iter().filter_map(|mount| places.file_at(mount.source.as_deref()?)).collect(),
+        files: mounts.iter().filter_map(|mount| dirs.file_at(mount.source.as_deref()?)).collect(),
         details: None,
     })
 }
@@ -83,7 +83,7 @@ pub(super) fn storage(mounts: &[MountPoint]) -> Vec<StorageMount> {
         Some(StorageMount { storage, target: mount.destination.clone()?, read_only: mount.rw == Some(false) })
     };
     let mut mounts: Vec<StorageMount> = mounts.iter().filter_map(read).collect();
-    mounts.sort_by(|one, other| one.target.cmp(&other.target));
+    mounts.sort_by(|a, b| a.target.cmp(&b.target));
     mounts
 }
 
@@ -99,10 +99,10 @@ pub(super) fn add_devices(mounts: &mut Vec<StorageMount>, devices: &BTreeMap<Str
     mounts.append(&mut bound);
 }
 
-pub(super) fn state(said: Option<ContainerSummaryStateEnum>) -> ContainerState {
-    match said {
+pub(super) fn state(status: Option<ContainerSummaryStateEnum>) -> ContainerState {
+    match status {
         Some(ContainerSummaryStateEnum::CREATED) => ContainerState::Created,
-        // One that is being stopped still runs.
+        // A stopping container is still running.
         Some(ContainerSummaryStateEnum::RUNNING | ContainerSummaryStateEnum::STOPPING) => {
             ContainerState::Running
         }
@@ -115,8 +115,8 @@ pub(super) fn state(said: Option<ContainerSummaryStateEnum>) -> ContainerState {
     }
 }
 
-fn health(said: ContainerSummaryHealthStatusEnum) -> HealthState {
-    match said {
+fn health(status: ContainerSummaryHealthStatusEnum) -> HealthState {
+    match status {
         ContainerSummaryHealthStatusEnum::STARTING => HealthState::Starting,
         ContainerSummaryHealthStatusEnum::HEALTHY => HealthState::Healthy,
         ContainerSummaryHealthStatusEnum::UNHEALTHY => HealthState::Unhealthy,
@@ -124,43 +124,47 @@ fn health(said: ContainerSummaryHealthStatusEnum) -> HealthState {
     }
 }
 
-/// Whether an object with these labels is one of ours.
-pub(crate) fn is_ours(host: &HostId, id_label: &str, found: &HashMap<String, String>) -> bool {
+/// Whether an object with these labels is managed by this host.
+pub(crate) fn is_managed(host: &HostId, id_label: &str, found: &HashMap<String, String>) -> bool {
     found.get(labels::HOST).map(String::as_str) == Some(host.as_str()) && found.contains_key(id_label)
 }
 
-/// Sorts named objects into ours, by the label that holds the identifier, and others.
-pub(crate) fn listed(
+/// Partitions named objects into managed ones, keyed by `id_label`, and foreign ones.
+pub(crate) fn partition(
     host: &HostId,
     id_label: &str,
     objects: impl IntoIterator<Item = (String, HashMap<String, String>)>,
-) -> Listed {
-    let mut ours = BTreeMap::new();
+) -> EngineObjects {
+    let mut managed = BTreeMap::new();
     let mut foreign = BTreeSet::new();
-    let mut of_others = Vec::new();
+    let mut other_hosts = Vec::new();
     for (name, mut found) in objects {
         let owner = found.remove(labels::HOST);
         match (found.remove(id_label), owner) {
             (Some(id), Some(owner)) if owner == host.as_str() => {
-                ours.insert(id, name);
+                managed.insert(id, name);
             }
             (id, owner) => {
                 let owner = owner.and_then(|owner| owner.parse().ok());
-                of_others.extend(id.zip(owner).map(|(id, host)| OfOther { id, name: name.clone(), host }));
+                other_hosts.extend(id.zip(owner).map(|(id, host)| OtherHostObject {
+                    id,
+                    name: name.clone(),
+                    host,
+                }));
                 foreign.insert(name);
             }
         }
     }
-    of_others.sort_by(|one, other| one.name.cmp(&other.name));
-    Listed { ours, foreign, of_others }
+    other_hosts.sort_by(|a, b| a.name.cmp(&b.name));
+    EngineObjects { managed, foreign, other_hosts }
 }
 
-impl FilePlaces {
-    /// Which file of ours lies at a path, by the path alone.
+impl FileDirs {
+    /// Returns the id of the managed file at `path`, judging by the path alone.
     pub(crate) fn file_at(&self, path: &str) -> Option<FileId> {
         let path = std::path::Path::new(path);
-        let folder = path.parent()?;
-        let ours = folder == self.files || folder == self.secrets;
-        path.file_name()?.to_str().filter(|_| ours)?.parse().ok()
+        let dir = path.parent()?;
+        let managed = dir == self.files || dir == self.secrets;
+        path.file_name()?.to_str().filter(|_| managed)?.parse().ok()
     }
 }

@@ -1,5 +1,5 @@
-//! What containers print (REQ-3): read once, or followed. Bytes that are no text travel as base64, long lines in pieces.
-//! Nothing here ever holds a container back.
+//! Reads and follows container logs (REQ-3). Invalid UTF-8 is sent as base64, and long lines are split. Reading never
+//! blocks a container.
 
 mod follow;
 mod frame;
@@ -13,35 +13,35 @@ use bollard::errors::Error;
 use bollard::query_parameters::LogsOptions;
 use futures_util::{Stream, StreamExt};
 use host_proto::id::ReplicaId;
-use host_proto::limits::LOG_QUERY_LINES;
+use host_proto::limits::MAX_LOG_QUERY_LINES;
 use host_proto::message::{Direction, LogLine, LogStream, LogsQuery};
-use reconcile::Trouble;
+use reconcile::StepError;
 
 use super::Engine;
-use super::trouble::{of, retry};
+use super::trouble::{classify, retryable};
 
 pub use follow::{Followed, Follower};
 
-/// A query must be done within this time: a filter may have to read a whole log.
-const QUERY: Duration = Duration::from_secs(30);
-/// Most bytes of text that a query of one container returns: several answers must fit one message (REQ-11).
-const QUERY_BYTES: usize = 4 * 1024 * 1024;
-/// For the last lines of one that failed.
-const LAST: Duration = Duration::from_secs(5);
+/// Timeout for a query. A filter may have to read the whole log.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum bytes returned per container, so that several results fit one message (REQ-11).
+const MAX_QUERY_BYTES: usize = 4 * 1024 * 1024;
+/// Timeout for reading the last lines of a failed container.
+const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What an engine gives of a log.
+/// The engine's log stream.
 type Frames = Pin<Box<dyn Stream<Item = Result<LogOutput, Error>> + Send>>;
 
-/// Lines that were asked for.
+/// The result of a log query.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Read {
-    /// In order of time.
+pub struct QueryResult {
+    /// In chronological order.
     pub lines: Vec<LogLine>,
-    /// Why there are fewer than were asked for.
+    /// Why fewer lines were returned than requested.
     pub truncated: Option<String>,
 }
 
-/// Which lines are wanted, of a stream of all.
+/// Selects log lines.
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
     /// Only lines with this text.
@@ -51,55 +51,60 @@ pub struct Filter {
 }
 
 impl Filter {
-    fn wants_stream(&self, stream: LogStream) -> bool {
+    fn matches_stream(&self, stream: LogStream) -> bool {
         self.streams.is_empty() || self.streams.contains(&stream)
     }
 
-    fn wants(&self, line: &LogLine) -> bool {
-        let stream = self.wants_stream(line.stream);
+    fn matches(&self, line: &LogLine) -> bool {
+        let stream = self.matches_stream(line.stream);
         let text = self
             .contains
             .as_ref()
-            .is_none_or(|wanted| line.text.as_ref().is_some_and(|text| text.contains(wanted.as_str())));
+            .is_none_or(|needle| line.text.as_ref().is_some_and(|text| text.contains(needle.as_str())));
         stream && text
     }
 }
 
 impl Engine {
-    /// Reads lines of a container that were printed already.
+    /// Reads a container's past log lines.
     pub async fn read_logs(
         &self,
         id: &ReplicaId,
         container: &str,
         query: &LogsQuery,
-    ) -> Result<Read, Trouble> {
-        match tokio::time::timeout(QUERY, self.read_all(id, container, query)).await {
+    ) -> Result<QueryResult, StepError> {
+        match tokio::time::timeout(QUERY_TIMEOUT, self.read_all(id, container, query)).await {
             Ok(read) => read,
-            Err(_) => Err(retry(format!("logs: timed out after {} s", QUERY.as_secs()))),
+            Err(_) => Err(retryable(format!("logs: timed out after {} s", QUERY_TIMEOUT.as_secs()))),
         }
     }
 
-    async fn read_all(&self, id: &ReplicaId, container: &str, query: &LogsQuery) -> Result<Read, Trouble> {
-        let limit = usize::try_from(query.limit.min(LOG_QUERY_LINES)).unwrap_or(usize::MAX);
+    async fn read_all(
+        &self,
+        id: &ReplicaId,
+        container: &str,
+        query: &LogsQuery,
+    ) -> Result<QueryResult, StepError> {
+        let limit = usize::try_from(query.limit.min(MAX_LOG_QUERY_LINES)).unwrap_or(usize::MAX);
         let filter = Filter { contains: query.contains.clone(), streams: query.streams.clone() };
         let from_front = query.direction == Direction::Forward;
-        // The engine finds the last lines by itself when nothing else is to be looked for; it counts those of both streams,
-        // whichever are asked for.
+        // Without filters, the engine can find the last lines itself. Its `tail` counts both streams, whichever are
+        // requested.
         let all_text = filter.contains.is_none() && filter.streams.is_empty();
         let simple = !from_front && all_text && query.until_us.is_none();
         let tail = if simple { limit.to_string() } else { "all".to_owned() };
         let mut frames = self.frames(container, &filter, false, query.since_us, &tail);
-        let mut kept = Kept { lines: VecDeque::new(), bytes: 0, limit, from_front, truncated: None };
+        let mut buffer = LineBuffer { lines: VecDeque::new(), bytes: 0, limit, from_front, truncated: None };
         while let Some(frame) = frames.next().await {
-            for line in frame::lines(id, frame.map_err(|error| of("logs", error))?) {
+            for line in frame::lines(id, frame.map_err(|error| classify("logs", error))?) {
                 let early = query.since_us.is_some_and(|since| line.ts_us < since);
                 let late = query.until_us.is_some_and(|until| line.ts_us > until);
-                if !early && !late && filter.wants(&line) && !kept.take(line) {
-                    return Ok(kept.into_read());
+                if !early && !late && filter.matches(&line) && !buffer.push(line) {
+                    return Ok(buffer.into_result());
                 }
             }
         }
-        Ok(kept.into_read())
+        Ok(buffer.into_result())
     }
 
     /// The last lines of a container, as text.
@@ -115,10 +120,11 @@ impl Engine {
             }
             lines.into()
         };
-        tokio::time::timeout(LAST, all).await.ok()
+        tokio::time::timeout(LAST_LINES_TIMEOUT, all).await.ok()
     }
 
-    /// The log of a container from a second on, with times. `tail` counts lines of both streams.
+    /// Opens a container's log with timestamps, from `since_us` rounded down to a second. `tail` counts lines of both
+    /// streams.
     fn frames(
         &self,
         container: &str,
@@ -130,8 +136,8 @@ impl Engine {
         let since = since_us.and_then(|us| i32::try_from(us / 1_000_000).ok()).unwrap_or_default();
         let options = LogsOptions {
             follow,
-            stdout: filter.wants_stream(LogStream::Out),
-            stderr: filter.wants_stream(LogStream::Err),
+            stdout: filter.matches_stream(LogStream::Out),
+            stderr: filter.matches_stream(LogStream::Err),
             since,
             until: 0,
             timestamps: true,
@@ -141,8 +147,8 @@ impl Engine {
     }
 }
 
-/// The lines of an answer while it grows.
-struct Kept {
+/// Collects the lines of a query within its limits.
+struct LineBuffer {
     lines: VecDeque<LogLine>,
     bytes: usize,
     limit: usize,
@@ -150,20 +156,20 @@ struct Kept {
     truncated: Option<String>,
 }
 
-impl Kept {
-    /// Takes a line in; false when no more are wanted.
-    fn take(&mut self, line: LogLine) -> bool {
+impl LineBuffer {
+    /// Adds a line. Returns `false` once no more are needed.
+    fn push(&mut self, line: LogLine) -> bool {
         self.bytes += size(&line);
         self.lines.push_back(line);
         if self.from_front {
-            if self.bytes >= QUERY_BYTES {
-                self.truncated = Some(format!("the first {QUERY_BYTES} bytes"));
+            if self.bytes >= MAX_QUERY_BYTES {
+                self.truncated = Some(format!("the first {MAX_QUERY_BYTES} bytes"));
             }
-            return self.lines.len() < self.limit && self.bytes < QUERY_BYTES;
+            return self.lines.len() < self.limit && self.bytes < MAX_QUERY_BYTES;
         }
-        while self.lines.len() > self.limit || self.bytes > QUERY_BYTES {
+        while self.lines.len() > self.limit || self.bytes > MAX_QUERY_BYTES {
             if self.lines.len() <= self.limit {
-                self.truncated = Some(format!("the last {QUERY_BYTES} bytes"));
+                self.truncated = Some(format!("the last {MAX_QUERY_BYTES} bytes"));
             }
             let Some(dropped) = self.lines.pop_front() else { break };
             self.bytes -= size(&dropped);
@@ -171,8 +177,8 @@ impl Kept {
         true
     }
 
-    fn into_read(self) -> Read {
-        Read { lines: self.lines.into(), truncated: self.truncated }
+    fn into_result(self) -> QueryResult {
+        QueryResult { lines: self.lines.into(), truncated: self.truncated }
     }
 }
 

@@ -1,7 +1,7 @@
-//! A network of a state as a request to the engine.
+//! Builds the engine request for a network.
 //!
-//! Whether containers may reach the world is the firewall's business, not the engine's: its `internal` networks no longer
-//! forward names to the server on the gateway (since Docker 26), and could not be opened again without making them anew.
+//! Egress is enforced by the firewall, not the engine: since Docker 26, `internal` networks do not forward DNS to the
+//! server on the gateway, and they would have to be recreated to allow egress again.
 
 use std::collections::HashMap;
 
@@ -26,13 +26,12 @@ impl super::Engine {
     }
 }
 
-/// What the engine is asked for.
 pub(crate) fn request(host: &HostId, network: &Network, api: ApiVersion) -> NetworkCreateRequest {
     let config = IpamConfig {
         subnet: Some(network.subnet.clone()),
         gateway: Some(network.gateway.to_string()),
-        // Where the engine gives addresses by itself: containers of others that somebody attaches must not get one that a
-        // replica of ours is to have. The control plane gives addresses out of the rest first.
+        // The engine's own allocation range, so that a foreign container attached to the network does not take a
+        // replica's address. The control plane allocates from the rest first.
         ip_range: network.subnet.parse().ok().and_then(Subnet::last_quarter).map(|range| range.to_string()),
         ..IpamConfig::default()
     };
@@ -48,7 +47,7 @@ pub(crate) fn request(host: &HostId, network: &Network, api: ApiVersion) -> Netw
         driver: Some("bridge".to_owned()),
         ipam: Some(ipam),
         options: Some(options),
-        labels: Some(labels::of_network(host, network)),
+        labels: Some(labels::for_network(host, network)),
         ..NetworkCreateRequest::default()
     }
 }
@@ -58,8 +57,8 @@ fn options(network: &Network, api: ApiVersion) -> HashMap<String, String> {
     if let Some(mtu) = network.mtu {
         options.insert(MTU.to_owned(), mtu.to_string());
     }
-    // R47: from Docker 28 on packets for a container that do not come from its bridge are dropped. Before, nothing had to
-    // be said; in 28.0 and 28.1 there was only the mode that allows them from everywhere, and our firewall stands before it.
+    // R47: Docker 28 and later drop packets for a container that do not come from its bridge. Earlier versions need no
+    // option. 28.0 and 28.1 only have a mode that allows them from anywhere, which Muster's firewall then restricts.
     if let Some(interface) = &network.trusted_interface {
         if api >= ApiVersion::TRUSTED_INTERFACES {
             options.insert(TRUSTED.to_owned(), interface.clone());
@@ -84,18 +83,18 @@ mod tests {
     }
 
     #[test]
-    fn r47_the_engine_is_told_whom_to_trust_in_the_way_that_it_knows() {
-        let ask = |minor| options(&network(), ApiVersion { major: 1, minor });
-        assert_eq!(ask(41).get(TRUSTED), None);
-        assert_eq!(ask(41).get(GATEWAY_MODE), None);
-        assert_eq!(ask(48)[GATEWAY_MODE], "nat-unprotected");
-        assert_eq!(ask(50)[TRUSTED], "mst-mesh");
-        assert_eq!(ask(50).get(GATEWAY_MODE), None);
-        assert_eq!((&*ask(41)[BRIDGE_NAME], &*ask(41)[MTU]), ("mst0123456789", "1420"));
+    fn r47_trusted_interface_option_depends_on_the_api_version() {
+        let options_for = |minor| options(&network(), ApiVersion { major: 1, minor });
+        assert_eq!(options_for(41).get(TRUSTED), None);
+        assert_eq!(options_for(41).get(GATEWAY_MODE), None);
+        assert_eq!(options_for(48)[GATEWAY_MODE], "nat-unprotected");
+        assert_eq!(options_for(50)[TRUSTED], "mst-mesh");
+        assert_eq!(options_for(50).get(GATEWAY_MODE), None);
+        assert_eq!((&*options_for(41)[BRIDGE_NAME], &*options_for(41)[MTU]), ("mst0123456789", "1420"));
     }
 
     #[test]
-    fn the_engine_gives_addresses_of_the_last_quarter_by_itself() {
+    fn engine_allocates_only_from_the_last_quarter() {
         let host = "hst_1".parse().unwrap();
         let ipam = request(&host, &network(), ApiVersion::OLDEST).ipam.unwrap().config.unwrap();
         assert_eq!(ipam[0].ip_range.as_deref(), Some("10.208.4.192/26"));
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_without_a_way_out_is_not_internal_for_the_engine() {
+    fn network_without_egress_is_not_internal() {
         let host = "hst_1".parse().unwrap();
         let request = request(&host, &network(), ApiVersion::OLDEST);
         assert_eq!(request.internal, None);

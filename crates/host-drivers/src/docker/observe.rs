@@ -1,5 +1,5 @@
-//! What is there, at the price of one container list: networks and volumes are listed when something about them may have
-//! changed, single containers are looked at when the list shows that they are not as they were.
+//! Observes the engine, usually with a single container list. Networks and volumes are listed only if they may have
+//! changed, and a container is inspected only if the list shows a change.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,99 +11,101 @@ use host_proto::DesiredState;
 use host_proto::desired::{DesiredRun, Image, ReplicaSpec, VolumeKind, volume_kind};
 use host_proto::id::ReplicaId;
 use host_proto::inventory::ForeignContainer;
-use host_proto::message::TakenBlock;
+use host_proto::message::UsedSubnet;
 use host_proto::report::HealthState;
 use reconcile::images::pull_name;
-use reconcile::{Actual, Container, ContainerState, Details, Listed, Seen, Trouble};
+use reconcile::{Actual, Container, ContainerState, Details, EngineObjects, Observed, StepError};
 
-use super::trouble::within;
+use super::trouble::with_timeout;
 use super::{Engine, foreign, labels, list};
 
-/// For a list; an engine under load answers late, and late is better than not.
-const LIMIT: Duration = Duration::from_secs(30);
-/// Images that are looked for at the same time.
-const AT_A_TIME: usize = 8;
-/// Containers that are looked at only to know since when they run, in one pass.
-const IDLE_LOOKS: usize = 16;
+/// Timeout for list calls. It is generous, because an engine under load responds slowly.
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of concurrent image lookups.
+const MAX_CONCURRENT_LOOKUPS: usize = 8;
+/// Maximum number of containers per pass that are inspected only for their start time.
+const MAX_OPTIONAL_INSPECTIONS: usize = 16;
 
-/// What a look shall show beside the containers.
+/// What an observation must refresh.
 #[derive(Debug, Clone, Default)]
-pub struct Look {
-    /// Networks and volumes are listed anew; otherwise they are as they were the last time.
-    pub lists: bool,
-    /// Containers that something happened to, by the engine's id: they are looked at closely.
-    pub suspects: BTreeSet<String>,
-    /// The containers that were seen last will do, as nothing is known to have happened since.
-    pub recent: bool,
+pub struct ObserveRequest {
+    /// List networks and volumes again instead of using the cached lists.
+    pub refresh_lists: bool,
+    /// Engine ids of the containers that had events. They are inspected.
+    pub changed: BTreeSet<String>,
+    /// Reuse the last container list, because no change is known since.
+    pub reuse_containers: bool,
 }
 
-/// Looks at an engine, and remembers what need not be asked again. One for each connection: another engine has other
-/// objects.
+/// Observes an engine and caches the results. Use one per connection, since another engine has other objects.
 #[derive(Debug)]
 pub struct Observer {
     engine: Arc<Engine>,
     networks: Option<Networks>,
     volumes: Option<Volumes>,
-    looks: HashMap<String, (Key, Details)>,
-    /// The containers that the last look found.
+    inspections: HashMap<String, (InspectionKey, Details)>,
+    /// The containers of the last observation.
     last: Option<Containers>,
 }
 
-/// Our containers, and foreign ones.
+/// Managed and foreign containers.
 type Containers = (Vec<Container>, Vec<ForeignContainer>);
-/// Networks, and the blocks of addresses that are in use beside ours.
-type Networks = (Listed, Vec<TakenBlock>);
+/// Networks, and the CIDR blocks in use outside managed ones.
+type Networks = (EngineObjects, Vec<UsedSubnet>);
 /// Volumes, and the host path of each that is a bind mount.
-type Volumes = (Listed, BTreeMap<String, String>);
-/// When this is as it was, a closer look shows nothing new.
-type Key = (ContainerState, HealthState);
-/// Of which replicas there are containers, by what they were made from.
-type Made = BTreeMap<ReplicaId, (String, ContainerState)>;
+type Volumes = (EngineObjects, BTreeMap<String, String>);
+/// While this is unchanged, a container need not be inspected again.
+type InspectionKey = (ContainerState, HealthState);
+/// The spec hash and state of each replica's container.
+type ExistingContainers = BTreeMap<ReplicaId, (String, ContainerState)>;
 
 impl Observer {
-    /// Knows nothing yet.
     pub fn new(engine: Arc<Engine>) -> Self {
-        Self { engine, networks: None, volumes: None, looks: HashMap::new(), last: None }
+        Self { engine, networks: None, volumes: None, inspections: HashMap::new(), last: None }
     }
 
-    /// Networks and volumes are listed again at the next look: one was made or removed.
-    pub fn forget_lists(&mut self) {
+    /// Invalidates the cached network and volume lists.
+    pub fn invalidate_lists(&mut self) {
         self.networks = None;
         self.volumes = None;
     }
 
-    /// Looks. Errors make parts of the answer unknown (R29). Files are not the engine's: they are unknown here.
+    /// Observes the engine. Errors make parts of the result unknown (R29), and files are always unknown here.
     ///
-    /// What is to be asked is asked at once. Whose image is missed is known for sure only when the containers are listed;
-    /// the last list is right about nearly all of them, so those are looked for meanwhile.
-    pub async fn observe(&mut self, desired: Option<&DesiredState>, look: &Look) -> Actual {
-        if look.lists {
-            self.forget_lists();
+    /// Requests run concurrently. Which images are needed depends on the container list, so they are looked up
+    /// speculatively from the previous list, which is nearly always right.
+    pub async fn observe(&mut self, desired: Option<&DesiredState>, request: &ObserveRequest) -> Actual {
+        if request.refresh_lists {
+            self.invalidate_lists();
         }
         let engine = Arc::clone(&self.engine);
         let last = self.last.take();
-        let missed = desired.zip(last.as_ref()).map(|(desired, (last, _))| missed(desired, &made(last)));
-        let known = last.filter(|_| look.recent && !look.lists && look.suspects.is_empty());
-        let guessed: BTreeSet<String> = missed.iter().flat_map(BTreeMap::keys).cloned().collect();
+        let needed_images = desired
+            .zip(last.as_ref())
+            .map(|(desired, (last, _))| images_to_check(desired, &existing_containers(last)));
+        let cached =
+            last.filter(|_| request.reuse_containers && !request.refresh_lists && request.changed.is_empty());
+        let guessed: BTreeSet<String> = needed_images.iter().flat_map(BTreeMap::keys).cloned().collect();
         let (containers, networks, volumes, mut found) = tokio::join!(
-            containers(&engine, known),
+            containers(&engine, cached),
             networks(&engine, self.networks.take()),
             volumes(&engine, self.volumes.take()),
-            find(&engine, missed.unwrap_or_default()),
+            find(&engine, needed_images.unwrap_or_default()),
         );
-        // When the one list that is always asked for fails, nothing else is worth believing.
+        // If the container list fails, the other results cannot be trusted.
         let (mut containers, mut foreign) = match containers {
             Ok(containers) => containers,
-            Err(trouble) => return Actual::unknown(&trouble.text),
+            Err(error) => return Actual::unknown(&error.text),
         };
         self.networks = networks.as_ref().ok().cloned();
         self.volumes = volumes.as_ref().ok().cloned();
-        let made = made(&containers);
-        let missed = desired.map(|desired| missed_but(desired, &made, &guessed)).unwrap_or_default();
+        let existing = existing_containers(&containers);
+        let needed_images =
+            desired.map(|desired| images_to_check_except(desired, &existing, &guessed)).unwrap_or_default();
         let ((), (), rest) = tokio::join!(
-            self.look_closely(&mut containers, &look.suspects),
-            engine.read_restart_policies(&mut foreign, &look.suspects),
-            find(&engine, missed),
+            self.inspect_changed(&mut containers, &request.changed),
+            engine.read_restart_policies(&mut foreign, &request.changed),
+            find(&engine, needed_images),
         );
         self.last = Some((containers.clone(), foreign.clone()));
         engine.mark_held(&mut containers);
@@ -116,165 +118,174 @@ impl Observer {
         }
         found.extend(rest);
         let images = found.keys().cloned().collect();
-        self.engine.remember_images(found);
-        let (networks, taken) = match networks {
-            Ok((networks, taken)) => (Seen::Known(networks), Seen::Known(taken)),
-            Err(trouble) => (Seen::Unknown(trouble.text.clone()), Seen::Unknown(trouble.text)),
+        self.engine.cache_images(found);
+        let (networks, used_subnets) = match networks {
+            Ok((networks, used_subnets)) => (Observed::Known(networks), Observed::Known(used_subnets)),
+            Err(error) => (Observed::Unknown(error.text.clone()), Observed::Unknown(error.text)),
         };
         Actual {
             networks,
-            taken,
-            volumes: seen(volumes.map(|(listed, _)| listed)),
-            containers: Seen::Known(containers),
+            used_subnets,
+            volumes: to_observed(volumes.map(|(listed, _)| listed)),
+            containers: Observed::Known(containers),
             foreign,
             resumed: engine.resumed().clone(),
             synced: BTreeMap::new(),
             images,
-            files: Seen::Unknown("not inspected".to_owned()),
+            files: Observed::Unknown("not inspected".to_owned()),
         }
     }
 
-    async fn look_closely(&mut self, containers: &mut [Container], suspects: &BTreeSet<String>) {
-        let there: BTreeSet<&str> = containers.iter().map(|container| container.id.as_str()).collect();
-        self.looks.retain(|id, _| there.contains(id.as_str()));
-        let owed = self.engine.owed_starts(containers);
-        let mut idle = 0;
+    async fn inspect_changed(&mut self, containers: &mut [Container], changed: &BTreeSet<String>) {
+        let present: BTreeSet<&str> = containers.iter().map(|container| container.id.as_str()).collect();
+        self.inspections.retain(|id, _| present.contains(id.as_str()));
+        let unconfirmed = self.engine.unconfirmed_starts(containers);
+        let mut optional_count = 0;
         for container in containers {
             let key = (container.state, container.health);
-            let known = self.looks.get(&container.id).filter(|(at, _)| *at == key);
-            let is_owed = owed.contains(&container.id);
-            let restless =
-                is_owed || container.state == ContainerState::Restarting || suspects.contains(&container.id);
-            if let Some((_, details)) = known.filter(|_| !restless) {
+            let cached = self.inspections.get(&container.id).filter(|(at, _)| *at == key);
+            let start_unconfirmed = unconfirmed.contains(&container.id);
+            let must_inspect = start_unconfirmed
+                || container.state == ContainerState::Restarting
+                || changed.contains(&container.id);
+            if let Some((_, details)) = cached.filter(|_| !must_inspect) {
                 container.details = Some(details.clone());
                 continue;
             }
-            let calm = container.state == ContainerState::Running && !self.looks.contains_key(&container.id);
-            if calm && !restless {
-                idle += 1;
-                if idle > IDLE_LOOKS {
+            let is_optional =
+                container.state == ContainerState::Running && !self.inspections.contains_key(&container.id);
+            if is_optional && !must_inspect {
+                optional_count += 1;
+                if optional_count > MAX_OPTIONAL_INSPECTIONS {
                     continue;
                 }
             }
-            // Gone meanwhile, or the engine is slow: the list says enough.
-            if let Ok((mut details, runs, reference)) = self.engine.details(container).await {
+            // If it was removed meanwhile or the engine is slow, the list is enough.
+            if let Ok((mut details, live_health, reference)) = self.engine.details(container).await {
                 let resolved =
-                    self.looks.get(&container.id).and_then(|(_, before)| before.resolved_image.clone());
+                    self.inspections.get(&container.id).and_then(|(_, before)| before.resolved_image.clone());
                 details.resolved_image = match resolved {
                     Some(resolved) => Some(resolved),
                     None => self.engine.resolve_image(&container.image, &reference).await,
                 };
-                match runs {
-                    Some(health) if is_owed => {
-                        (container.state, container.health) = (ContainerState::Running, health);
+                match live_health {
+                    Some(health) if start_unconfirmed => {
+                        container.state = ContainerState::Running;
+                        container.health = health;
                     }
                     Some(_) => {}
-                    // It ended before a list had it running.
+                    // It exited before any list showed it running.
                     None => self.engine.forget_start(container),
                 }
                 if details.restarts > 0 && details.exit_code.is_none() {
-                    // It runs again; how it ended the last time is worth knowing all the same.
+                    // It is running again, but its last exit code is still useful.
                     details.exit_code =
-                        self.looks.get(&container.id).and_then(|(_, before)| before.exit_code);
+                        self.inspections.get(&container.id).and_then(|(_, before)| before.exit_code);
                 }
                 container.details = Some(details.clone());
-                self.looks.insert(container.id.clone(), (key, details));
+                self.inspections.insert(container.id.clone(), (key, details));
             }
         }
     }
 }
 
-/// The containers that are known, or a list of them.
-async fn containers(engine: &Engine, known: Option<Containers>) -> Result<Containers, Trouble> {
-    if let Some(known) = known {
-        return Ok(known);
+/// Returns the cached containers, or lists them.
+async fn containers(engine: &Engine, cached: Option<Containers>) -> Result<Containers, StepError> {
+    if let Some(cached) = cached {
+        return Ok(cached);
     }
     let options = ListContainersOptions { all: true, ..Default::default() };
-    let found = within(LIMIT, "list containers", engine.docker.list_containers(Some(options))).await?;
-    let (mut ours, mut others) = (Vec::new(), Vec::new());
+    let found =
+        with_timeout(LIST_TIMEOUT, "list containers", engine.docker.list_containers(Some(options))).await?;
+    let (mut managed, mut others) = (Vec::new(), Vec::new());
     for summary in found {
         let labelled =
-            summary.labels.as_ref().is_some_and(|it| list::is_ours(engine.host(), labels::REPLICA, it));
+            summary.labels.as_ref().is_some_and(|it| list::is_managed(engine.host(), labels::REPLICA, it));
         match labelled.then(|| list::container(&engine.options.files, summary.clone())).flatten() {
-            Some(container) => ours.push(container),
+            Some(container) => managed.push(container),
             None => others.extend(foreign::container(summary)),
         }
     }
-    ours.sort_by(|one, other| one.id.cmp(&other.id));
-    others.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok((ours, others))
+    managed.sort_by(|item, other| item.id.cmp(&other.id));
+    others.sort_by(|item, other| item.name.cmp(&other.name));
+    Ok((managed, others))
 }
 
-/// The networks that are known, or a list of them.
-async fn networks(engine: &Engine, known: Option<Networks>) -> Result<Networks, Trouble> {
-    if let Some(known) = known {
-        return Ok(known);
+/// Returns the cached networks, or lists them.
+async fn networks(engine: &Engine, cached: Option<Networks>) -> Result<Networks, StepError> {
+    if let Some(cached) = cached {
+        return Ok(cached);
     }
     let call = engine.docker.list_networks(None::<ListNetworksOptions>);
-    let found = within(LIMIT, "list networks", call).await?;
+    let found = with_timeout(LIST_TIMEOUT, "list networks", call).await?;
     let mut blocks = Vec::new();
-    let named = found.into_iter().filter_map(|one| {
-        let (name, labels) = (one.name?, one.labels.unwrap_or_default());
-        if !list::is_ours(engine.host(), labels::NETWORK, &labels) {
-            let configs = one.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
+    let named = found.into_iter().filter_map(|item| {
+        let (name, labels) = (item.name?, item.labels.unwrap_or_default());
+        if !list::is_managed(engine.host(), labels::NETWORK, &labels) {
+            let configs = item.ipam.and_then(|ipam| ipam.config).unwrap_or_default();
             blocks.extend(configs.into_iter().filter_map(|it| Some((it.subnet?, name.clone()))));
         }
         Some((name, labels))
     });
-    let listed = list::listed(engine.host(), labels::NETWORK, named.collect::<Vec<_>>());
+    let listed = list::partition(engine.host(), labels::NETWORK, named.collect::<Vec<_>>());
     Ok((listed, crate::blocks::all(blocks)))
 }
 
-/// The volumes that are known, or a list of them.
-async fn volumes(engine: &Engine, known: Option<Volumes>) -> Result<Volumes, Trouble> {
-    if let Some(known) = known {
-        return Ok(known);
+/// Returns the cached volumes, or lists them.
+async fn volumes(engine: &Engine, cached: Option<Volumes>) -> Result<Volumes, StepError> {
+    if let Some(cached) = cached {
+        return Ok(cached);
     }
     let call = engine.docker.list_volumes(None::<ListVolumesOptions>);
-    let found = within(LIMIT, "list volumes", call).await?.volumes.unwrap_or_default();
+    let found = with_timeout(LIST_TIMEOUT, "list volumes", call).await?.volumes.unwrap_or_default();
     let devices =
-        found.iter().filter_map(|one| match volume_kind(&one.options.clone().into_iter().collect()) {
-            VolumeKind::HostPath(path) => Some((one.name.clone(), path.to_owned())),
+        found.iter().filter_map(|item| match volume_kind(&item.options.clone().into_iter().collect()) {
+            VolumeKind::HostPath(path) => Some((item.name.clone(), path.to_owned())),
             _ => None,
         });
     let devices = devices.collect();
-    let named = found.into_iter().map(|one| (one.name, one.labels));
-    Ok((list::listed(engine.host(), labels::VOLUME, named), devices))
+    let named = found.into_iter().map(|item| (item.name, item.labels));
+    Ok((list::partition(engine.host(), labels::VOLUME, named), devices))
 }
 
-fn made(containers: &[Container]) -> Made {
-    containers.iter().map(|one| (one.replica_id.clone(), (one.spec_hash.clone(), one.state))).collect()
+fn existing_containers(containers: &[Container]) -> ExistingContainers {
+    containers.iter().map(|item| (item.replica_id.clone(), (item.spec_hash.clone(), item.state))).collect()
 }
 
-/// The images of those replicas that have no container yet, by name: nobody else needs one.
-fn missed(desired: &DesiredState, made: &Made) -> BTreeMap<String, Image> {
-    missed_but(desired, made, &BTreeSet::new())
+/// Returns the images of the replicas that still need a container, by name.
+fn images_to_check(desired: &DesiredState, existing: &ExistingContainers) -> BTreeMap<String, Image> {
+    images_to_check_except(desired, existing, &BTreeSet::new())
 }
 
-fn missed_but(desired: &DesiredState, made: &Made, known: &BTreeSet<String>) -> BTreeMap<String, Image> {
+fn images_to_check_except(
+    desired: &DesiredState,
+    existing: &ExistingContainers,
+    cached: &BTreeSet<String>,
+) -> BTreeMap<String, Image> {
     let lacks = |spec: &&ReplicaSpec| {
-        let made = made.get(&spec.replica_id);
-        let right =
-            made.is_some_and(|(hash, state)| *hash == spec.spec_hash && *state != ContainerState::Dead);
-        !right && matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped | DesiredRun::Job)
+        let existing = existing.get(&spec.replica_id);
+        let is_current =
+            existing.is_some_and(|(hash, state)| *hash == spec.spec_hash && *state != ContainerState::Dead);
+        !is_current && matches!(spec.desired, DesiredRun::Running | DesiredRun::Stopped | DesiredRun::Job)
     };
     let lacking = desired.replicas.iter().filter(lacks).map(|spec| (pull_name(&spec.image), &spec.image));
-    lacking.filter(|(name, _)| !known.contains(name)).map(|(name, image)| (name, image.clone())).collect()
+    lacking.filter(|(name, _)| !cached.contains(name)).map(|(name, image)| (name, image.clone())).collect()
 }
 
-/// Which of these images are there, and what the engine knows each by.
+/// Returns the images that are present, with their engine names.
 async fn find(engine: &Engine, wanted: BTreeMap<String, Image>) -> BTreeMap<String, super::LocalImage> {
-    let looks = wanted.into_iter().map(|(name, image)| async move {
+    let lookups = wanted.into_iter().map(|(name, image)| async move {
         let found = engine.find_image(&image).await?;
         Some((name, found))
     });
-    let found: Vec<Option<_>> = futures_util::stream::iter(looks).buffer_unordered(AT_A_TIME).collect().await;
+    let found: Vec<Option<_>> =
+        futures_util::stream::iter(lookups).buffer_unordered(MAX_CONCURRENT_LOOKUPS).collect().await;
     found.into_iter().flatten().collect()
 }
 
-fn seen<T>(answer: Result<T, Trouble>) -> Seen<T> {
-    match answer {
-        Ok(value) => Seen::Known(value),
-        Err(trouble) => Seen::Unknown(trouble.text),
+fn to_observed<T>(result: Result<T, StepError>) -> Observed<T> {
+    match result {
+        Ok(value) => Observed::Known(value),
+        Err(error) => Observed::Unknown(error.text),
     }
 }

@@ -7,14 +7,15 @@ use host_proto::report::ResolvedImage;
 use reconcile::images::Reference;
 
 use super::connect::versioned;
-use super::pull::LOOK;
-use super::trouble::within;
+use super::pull::INSPECT_TIMEOUT;
+use super::trouble::with_timeout;
 use super::{ApiVersion, Engine};
 
 impl Engine {
     /// The digest of an image in the repository of `reference`, or its id if it has none there.
     pub(super) async fn resolve_image(&self, id: &str, reference: &str) -> Option<ResolvedImage> {
-        let image = within(LOOK, "inspect image", self.docker.inspect_image(id)).await.ok()?;
+        let image =
+            with_timeout(INSPECT_TIMEOUT, "inspect image", self.docker.inspect_image(id)).await.ok()?;
         let reference = Reference::parse(&self.engine_name(reference));
         let repository = short(&reference.name);
         let mut digests = image.repo_digests.iter().flatten().filter_map(|it| it.split_once('@'));
@@ -26,12 +27,13 @@ impl Engine {
         Some(ResolvedImage { digest: digest.unwrap_or(id).to_owned(), local: digest.is_none() })
     }
 
-    pub(super) fn remember_pull(&self, repository: &str, digest: &str) {
+    pub(super) fn record_pull(&self, repository: &str, digest: &str) {
         let mut pulled = self.pulled.lock().unwrap_or_else(PoisonError::into_inner);
         pulled.insert((short(repository).to_owned(), digest.to_owned()));
     }
 
-    /// An engine that is too old to tell refuses the request. Its image then counts as local, unless we pulled it.
+    /// An engine without the image identity API rejects the request. The image then counts as local, unless this agent
+    /// pulled it.
     async fn is_in_repository(&self, id: &str, repository: &str) -> bool {
         let key = (repository.to_owned(), id.to_owned());
         if self.pulled.lock().unwrap_or_else(PoisonError::into_inner).contains(&key) {
@@ -39,7 +41,7 @@ impl Engine {
         }
         let docker =
             self.docker.clone().with_request_modifier(|it| versioned(it, ApiVersion::IMAGE_IDENTITY));
-        let image = within(LOOK, "inspect image", docker.inspect_image(id)).await.ok();
+        let image = with_timeout(INSPECT_TIMEOUT, "inspect image", docker.inspect_image(id)).await.ok();
         let sources = image.and_then(|it| it.identity?.pull).into_iter().flatten();
         // containerd records a registry without its port.
         let port = registry_of(repository).rsplit_once(':').map(|(_, port)| format!(":{port}/"));

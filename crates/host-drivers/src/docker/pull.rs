@@ -1,5 +1,4 @@
-//! Images: looked for by what a state names them, pulled by digest (R44) with the credential of their registry, and removed
-//! one by one.
+//! Images: lookup by the name in the desired state, pull by digest (R44) with the registry's credentials, and removal.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,18 +9,18 @@ use bollard::query_parameters::{CreateImageOptions, RemoveImageOptions};
 use futures_util::StreamExt;
 use host_proto::desired::{Image, Registry, RegistryAuth};
 use host_proto::task::BUILT_IN_REGISTRY;
-use reconcile::Trouble;
+use reconcile::StepError;
 use reconcile::images::{Reference, pull_name};
 
-use super::trouble::{of, retry, status_of, within};
+use super::trouble::{classify, retryable, status_of, with_timeout};
 use super::{Engine, credential_helper};
 
-pub(super) const LOOK: Duration = Duration::from_secs(10);
-const REMOVE: Duration = Duration::from_secs(60);
-/// A pull that says nothing for this long has come to a standstill: a registry that hangs must not hold an image for ever.
-const SILENCE: Duration = Duration::from_secs(120);
-/// Longest pull: an image of several gigabytes over a slow line.
-const WHOLE: Duration = Duration::from_secs(3600);
+pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A pull without progress for this long has stalled. A hung registry must not block an image forever.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for a whole pull, enough for several gigabytes over a slow link.
+const PULL_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The registry of the host's server.
 pub trait BuiltInRegistry: std::fmt::Debug + Send + Sync {
@@ -45,22 +44,24 @@ impl Engine {
     }
 
     /// The credentials of a state, after the host's own if `wanted` is the built-in registry.
-    fn with_own_credential(&self, registry: &Registry, wanted: &str) -> Result<Registry, Trouble> {
+    fn with_own_credential(&self, registry: &Registry, wanted: &str) -> Result<Registry, StepError> {
         let mut registry = registry.clone();
         if let Some(own) = &self.registry
             && let Some(credential) = own.credential().ok().filter(|it| it.is_for(wanted))
         {
-            own.trust().map_err(|error| retry(format!("pull: {error}")))?;
+            own.trust().map_err(|error| retryable(format!("pull: {error}")))?;
             registry.auth.insert(0, credential);
         }
         Ok(registry)
     }
 
-    /// What an image is known by on this host: its name with the digest, or its id when it was made here. `None` when it is
-    /// not there.
+    /// Returns an image's local name, which is its name with the digest, or its id if it was built here. Returns `None`
+    /// if it is missing.
     pub(super) async fn find_image(&self, image: &Image) -> Option<super::LocalImage> {
         for name in [self.engine_name(&pull_name(image))].into_iter().chain(image.digest.clone()) {
-            if let Ok(found) = within(LOOK, "inspect image", self.docker.inspect_image(&name)).await {
+            if let Ok(found) =
+                with_timeout(INSPECT_TIMEOUT, "inspect image", self.docker.inspect_image(&name)).await
+            {
                 return Some((name, found.config.unwrap_or_default()));
             }
         }
@@ -72,7 +73,7 @@ impl Engine {
         &self,
         registry: &Registry,
         wanted: &str,
-    ) -> Result<Result<Option<DockerCredentials>, String>, Trouble> {
+    ) -> Result<Result<Option<DockerCredentials>, String>, StepError> {
         Ok(match credentials(&self.with_own_credential(registry, wanted)?, wanted) {
             Some(stored) => Ok(Some(stored)),
             None => credential_helper::credentials(wanted).await,
@@ -80,22 +81,22 @@ impl Engine {
     }
 
     /// The digest that a tag has in its registry.
-    pub async fn remote_digest(&self, name: &str, registry: &Registry) -> Result<String, Trouble> {
+    pub async fn remote_digest(&self, name: &str, registry: &Registry) -> Result<String, StepError> {
         let name = self.engine_name(name);
         let found = self.find_credentials(registry, &Reference::parse(&name).registry).await?;
         let lookup = self.docker.inspect_registry_image(&name, found.unwrap_or_default());
-        let digest = within(LOOK, "look up image", lookup).await?.descriptor.digest;
-        digest.ok_or_else(|| retry("look up image: the registry returned no digest".to_owned()))
+        let digest = with_timeout(INSPECT_TIMEOUT, "look up image", lookup).await?.descriptor.digest;
+        digest.ok_or_else(|| retryable("look up image: the registry returned no digest".to_owned()))
     }
 
-    /// Pulls an image. `progress` is told what the engine says, a line at a time.
+    /// Pulls an image, passing each status line from the engine to `progress`.
     pub async fn pull(
         &self,
         name: &str,
         registry: &Registry,
         platform: Option<&str>,
         mut progress: impl FnMut(&str) + Send,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), StepError> {
         let reference = Reference::parse(&self.engine_name(name));
         let tag =
             reference.digest.clone().or_else(|| reference.tag.clone()).unwrap_or_else(|| "latest".to_owned());
@@ -111,45 +112,49 @@ impl Engine {
         let mut lines = Box::pin(self.docker.create_image(Some(options), None, credentials));
         let mut progress = |line: &str| {
             if let Some(digest) = line.strip_prefix("Digest: ").filter(|_| reference.digest.is_none()) {
-                self.remember_pull(&reference.name, digest);
+                self.record_pull(&reference.name, digest);
             }
             progress(line);
         };
         let all = async {
             loop {
-                match tokio::time::timeout(SILENCE, lines.next()).await {
-                    Ok(Some(line)) => told(line.map_err(|error| of("pull", error))?, &mut progress),
+                match tokio::time::timeout(STALL_TIMEOUT, lines.next()).await {
+                    Ok(Some(line)) => {
+                        report_progress(line.map_err(|error| classify("pull", error))?, &mut progress)
+                    }
                     Ok(None) => return Ok(()),
-                    Err(_) => return Err(retry(format!("pull: no progress for {} s", SILENCE.as_secs()))),
+                    Err(_) => {
+                        return Err(retryable(format!("pull: no progress for {} s", STALL_TIMEOUT.as_secs())));
+                    }
                 }
             }
         };
-        match tokio::time::timeout(WHOLE, all).await {
-            Ok(outcome) => outcome.map_err(|trouble| match found {
-                Err(helper) => Trouble { text: format!("{}; {helper}", trouble.text), ..trouble },
-                Ok(_) => trouble,
+        match tokio::time::timeout(PULL_TIMEOUT, all).await {
+            Ok(outcome) => outcome.map_err(|pull_error| match found {
+                Err(helper) => StepError { text: format!("{}; {helper}", pull_error.text), ..pull_error },
+                Ok(_) => pull_error,
             }),
-            Err(_) => Err(retry(format!("pull: timed out after {} s", WHOLE.as_secs()))),
+            Err(_) => Err(retryable(format!("pull: timed out after {} s", PULL_TIMEOUT.as_secs()))),
         }
     }
 
-    /// Removes an image that nothing uses; one that something uses stays, and that is an error.
-    pub async fn remove_image(&self, name: &str) -> Result<(), Trouble> {
+    /// Removes an unused image. Fails if it is in use.
+    pub async fn remove_image(&self, name: &str) -> Result<(), StepError> {
         let name = self.engine_name(name);
         let call = self.docker.remove_image(&name, None::<RemoveImageOptions>, None);
-        match tokio::time::timeout(REMOVE, call).await {
+        match tokio::time::timeout(REMOVE_TIMEOUT, call).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) if status_of(&error) == Some(404) => Ok(()),
-            Ok(Err(error)) => Err(of("remove image", error)),
-            Err(_) => Err(retry("remove image: timed out".to_owned())),
+            Ok(Err(error)) => Err(classify("remove image", error)),
+            Err(_) => Err(retryable("remove image: timed out".to_owned())),
         }
     }
 }
 
-/// Passes on what is news: each layer's bar would be hundreds of lines.
-fn told(line: CreateImageInfo, progress: &mut impl FnMut(&str)) {
-    let counts = line.progress_detail.is_some_and(|detail| detail.total.is_some());
-    if let Some(status) = line.status.filter(|_| !counts) {
+/// Reports a status line, skipping the layers' progress bars, which would be hundreds of lines.
+fn report_progress(line: CreateImageInfo, progress: &mut impl FnMut(&str)) {
+    let is_progress_bar = line.progress_detail.is_some_and(|detail| detail.total.is_some());
+    if let Some(status) = line.status.filter(|_| !is_progress_bar) {
         match line.id {
             Some(layer) => progress(&format!("{layer}: {status}")),
             None => progress(&status),

@@ -1,4 +1,4 @@
-//! A replica of a state as a request to the engine: everything that a container is made of, in one pure function.
+//! Builds the engine's create request for a replica.
 
 mod host;
 pub(super) mod overrides;
@@ -17,16 +17,15 @@ use super::connect::ApiVersion;
 use super::{EngineOptions, labels};
 pub(super) use host::volume_options;
 
-/// The network that a container is made in, and those that it is attached to before it starts.
+/// A create request with the container's first network, and the networks to attach before it starts.
 #[derive(Debug)]
 pub(crate) struct Request {
-    /// What the engine is asked for.
     pub(crate) body: ContainerCreateBody,
-    /// More networks: name and settings.
-    pub(crate) more: Vec<(String, EndpointSettings)>,
+    /// Names and settings of the additional networks.
+    pub(crate) extra_networks: Vec<(String, EndpointSettings)>,
 }
 
-/// What the engine is asked for. `image` is what the image is known by on this host. An error is a text for people.
+/// Builds the create request. `image` is the image's local name. The error is a human-readable message.
 pub(crate) fn request(
     options: &EngineOptions,
     api: ApiVersion,
@@ -35,14 +34,16 @@ pub(crate) fn request(
     image: String,
 ) -> Result<Request, String> {
     let networks = networks(desired, spec)?;
-    let mut ends: Vec<(String, EndpointSettings)> = networks
+    let mut endpoints: Vec<(String, EndpointSettings)> = networks
         .iter()
         .enumerate()
-        .map(|(place, (network, at))| (network.name.clone(), endpoint(at.ip, place == 0, api)))
+        .map(|(index, (network, attachment))| {
+            (network.name.clone(), endpoint(attachment.ip, index == 0, api))
+        })
         .collect();
-    let more = if ends.is_empty() { Vec::new() } else { ends.split_off(1) };
-    let first =
-        (!ends.is_empty()).then(|| NetworkingConfig { endpoints_config: Some(HashMap::from_iter(ends)) });
+    let extra_networks = if endpoints.is_empty() { Vec::new() } else { endpoints.split_off(1) };
+    let first = (!endpoints.is_empty())
+        .then(|| NetworkingConfig { endpoints_config: Some(HashMap::from_iter(endpoints)) });
     let env = spec.env.iter().map(|(name, value)| format!("{name}={}", value.expose())).collect();
     let body = ContainerCreateBody {
         image: Some(image),
@@ -53,14 +54,14 @@ pub(crate) fn request(
         hostname: spec.hostname.clone(),
         env: Some(env),
         healthcheck: health(&spec.health),
-        labels: Some(labels::of_replica(&options.host, spec)),
+        labels: Some(labels::for_replica(&options.host, spec)),
         stop_signal: spec.stop.signal.clone(),
         stop_timeout: Some(whole_seconds(spec.stop.grace_ms)),
         host_config: Some(host::config(options, desired, spec, &networks)?),
         networking_config: first,
         ..ContainerCreateBody::default()
     };
-    Ok(Request { body: overrides::apply(options, desired, spec, body)?, more })
+    Ok(Request { body: overrides::apply(options, desired, spec, body)?, extra_networks })
 }
 
 /// The networks of a replica with its address in each, in order.
@@ -69,23 +70,25 @@ type Networks<'a> = Vec<(&'a Network, &'a Attachment)>;
 fn networks<'a>(desired: &'a DesiredState, spec: &'a ReplicaSpec) -> Result<Networks<'a>, String> {
     spec.networks
         .iter()
-        .map(|at| {
-            let network = desired.networks.iter().find(|network| network.id == at.network_id);
-            network.map(|network| (network, at)).ok_or_else(|| format!("network {} not found", at.network_id))
+        .map(|attachment| {
+            let network = desired.networks.iter().find(|network| network.id == attachment.network_id);
+            network
+                .map(|network| (network, attachment))
+                .ok_or_else(|| format!("network {} not found", attachment.network_id))
         })
         .collect()
 }
 
-/// The settings of a container's end of a network. The first network is its way out, where the engine can be told so; an
-/// older one decides by the networks' names.
+/// Returns a container's endpoint settings. The first network provides the default route if the engine supports gateway
+/// priorities; older engines choose by network name.
 pub(crate) fn endpoint(ip: Ipv4Addr, first: bool, api: ApiVersion) -> EndpointSettings {
     let ipam = EndpointIpamConfig { ipv4_address: Some(ip.to_string()), ..EndpointIpamConfig::default() };
     let priority = (first && api >= ApiVersion::GATEWAY_PRIORITY).then_some(1);
     EndpointSettings { ipam_config: Some(ipam), gw_priority: priority, ..EndpointSettings::default() }
 }
 
-/// The check that the engine makes. Where the host asks itself the image's own check is switched off: two that disagree
-/// would say nothing.
+/// Returns the engine's health check. If the agent runs the check, the image's own is disabled, so that the two cannot
+/// disagree.
 fn health(health: &Health) -> Option<HealthConfig> {
     let test = match &health.check {
         HealthCheck::None | HealthCheck::Unknown => return None,
@@ -105,17 +108,17 @@ fn health(health: &Health) -> Option<HealthConfig> {
     })
 }
 
-/// Milliseconds as the engine wants them.
+/// Converts milliseconds to the API's nanoseconds.
 fn nanos(millis: u64) -> i64 {
     i64::try_from(Duration::from_millis(millis).as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// The engine waits in whole seconds.
+/// Rounds up to whole seconds, the engine's unit.
 fn whole_seconds(millis: u64) -> i64 {
     signed(millis.div_ceil(1000))
 }
 
-/// Sizes and counts as the engine wants them.
+/// Converts to the API's signed integers, saturating.
 fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -1,5 +1,5 @@
-//! The `Status` text of a container list. It is meant for people, and it is the one place where a list says how a container
-//! ended and, up to API 1.51, how its health is: reading it saves a closer look at every container in every pass.
+//! Parses the `Status` text of a container list. It is meant for display, but it is the only place where a list shows
+//! the exit code and, up to API 1.51, the health. Parsing it avoids inspecting every container in every pass.
 
 use host_proto::report::HealthState;
 
@@ -9,7 +9,7 @@ pub(crate) fn exit_code(status: &str) -> Option<i64> {
     rest.split_once(')')?.0.parse().ok()
 }
 
-/// The health in `Up 5 minutes (healthy)`; `None` (nothing is asked) when there is none.
+/// Parses the health in `Up 5 minutes (healthy)`. Returns `HealthState::None` if there is no health check.
 pub(crate) fn health(status: &str) -> HealthState {
     let Some((_, rest)) = status.rsplit_once(" (") else { return HealthState::None };
     match rest {
@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_says_how_it_ended_and_how_it_is() {
+    fn parses_exit_code_and_health() {
         assert_eq!(exit_code("Exited (137) 2 hours ago"), Some(137));
         assert_eq!(exit_code("Restarting (1) Less than a second ago"), Some(1));
         assert_eq!(exit_code("Up 5 minutes"), None);

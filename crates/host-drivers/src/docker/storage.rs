@@ -1,4 +1,4 @@
-//! What takes room in an engine: where its images are stored, what refers to them, and BuildKit's cache.
+//! The engine's disk usage: image store location, stored images and the BuildKit cache.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -7,19 +7,19 @@ use std::{fs, io};
 
 use bollard::models::SystemInfo;
 use bollard::query_parameters::PruneBuildOptions;
-use reconcile::Trouble;
+use reconcile::StepError;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use super::trouble::{of, retry, status_of, within};
+use super::trouble::{classify, retryable, status_of, with_timeout};
 use super::{Engine, timestamp};
 
-const LOOK: Duration = Duration::from_secs(10);
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Docker 20.10 measures every container and volume before it lists the build cache.
-const SLOW: Duration = Duration::from_secs(600);
-/// Cache records that one request names.
-const IDS_AT_A_TIME: usize = 500;
+const CACHE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Maximum number of cache records per request.
+const MAX_IDS_PER_REQUEST: usize = 500;
 /// The sockets of a containerd that dockerd started, and of the system's.
 const CONTAINERD_SOCKETS: [&str; 2] =
     ["/run/docker/containerd/containerd.sock", "/run/containerd/containerd.sock"];
@@ -30,7 +30,6 @@ const CONTAINERD_METADATA: &str = "io.containerd.metadata.v1.bolt";
 /// An image in the engine's store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredImage {
-    /// Its ID.
     pub id: String,
     /// How many tags it has.
     pub tags: usize,
@@ -39,7 +38,6 @@ pub struct StoredImage {
 /// A record of the build cache. Times are milliseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CacheRecord {
-    /// Its ID.
     pub id: String,
     /// When a build created it.
     pub created_ms: u64,
@@ -49,51 +47,54 @@ pub struct CacheRecord {
 
 impl Engine {
     /// The image with this name or ID, if there is one.
-    pub async fn stored_image(&self, name: &str) -> Result<Option<StoredImage>, Trouble> {
+    pub async fn stored_image(&self, name: &str) -> Result<Option<StoredImage>, StepError> {
         let name = self.engine_name(name);
-        match tokio::time::timeout(LOOK, self.docker.inspect_image(&name)).await {
+        match tokio::time::timeout(INSPECT_TIMEOUT, self.docker.inspect_image(&name)).await {
             Ok(Ok(image)) => {
                 // The containerd image store lists digest references among the tags.
                 let tags = image.repo_tags.iter().flatten().filter(|it| !it.contains('@')).count();
                 Ok(image.id.map(|id| StoredImage { id, tags }))
             }
             Ok(Err(error)) if status_of(&error) == Some(404) => Ok(None),
-            Ok(Err(error)) => Err(of("inspect image", error)),
-            Err(_) => Err(retry("inspect image: timed out".to_owned())),
+            Ok(Err(error)) => Err(classify("inspect image", error)),
+            Err(_) => Err(retryable("inspect image: timed out".to_owned())),
         }
     }
 
     /// Lists the build cache. The library cannot read this answer from engines before Docker 29.
-    pub async fn build_cache(&self) -> Result<Vec<CacheRecord>, Trouble> {
-        let ask = async {
+    pub async fn build_cache(&self) -> Result<Vec<CacheRecord>, StepError> {
+        let query = async {
             let mut socket = UnixStream::connect(&self.options.socket).await?;
             // HTTP/1.0, so that the body is not chunked.
             let request = format!("GET /v{}/system/df?type=build-cache&verbose=1 HTTP/1.0\r\n\r\n", self.api);
             socket.write_all(request.as_bytes()).await?;
-            let mut answer = String::new();
-            socket.read_to_string(&mut answer).await?;
-            cache_records(&answer)
+            let mut response = String::new();
+            socket.read_to_string(&mut response).await?;
+            cache_records(&response)
         };
-        let listed = tokio::time::timeout(SLOW, ask).await.unwrap_or_else(|late| Err(late.into()));
-        listed.map_err(|error| retry(format!("list build cache: {error}")))
+        let listed =
+            tokio::time::timeout(CACHE_TIMEOUT, query).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        listed.map_err(|error| retryable(format!("list build cache: {error}")))
     }
 
     /// Removes these cache records, except those that a build, an image or another record needs. Returns the removed IDs.
-    pub async fn remove_build_cache(&self, ids: &[String]) -> Result<Vec<String>, Trouble> {
+    pub async fn remove_build_cache(&self, ids: &[String]) -> Result<Vec<String>, StepError> {
         let mut removed = Vec::new();
-        for ids in ids.chunks(IDS_AT_A_TIME) {
+        for ids in ids.chunks(MAX_IDS_PER_REQUEST) {
             // The filter takes one value, a quoted regular expression.
             let filter = ("id".to_owned(), vec![format!("\"^({})$\"", ids.join("|"))]);
             let options = PruneBuildOptions { filters: Some(HashMap::from([filter])), ..Default::default() };
-            let answer = within(SLOW, "remove build cache", self.docker.prune_build(Some(options))).await?;
-            removed.extend(answer.caches_deleted.unwrap_or_default());
+            let response =
+                with_timeout(CACHE_TIMEOUT, "remove build cache", self.docker.prune_build(Some(options)))
+                    .await?;
+            removed.extend(response.caches_deleted.unwrap_or_default());
         }
         Ok(removed)
     }
 }
 
-fn cache_records(answer: &str) -> io::Result<Vec<CacheRecord>> {
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
+fn cache_records(response: &str) -> io::Result<Vec<CacheRecord>> {
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
     if head.split(' ').nth(1) != Some("200") {
         return Err(io::Error::other(format!("the engine answered: {}", body.trim())));
     }
@@ -122,7 +123,8 @@ pub(super) async fn containerd_root(info: &SystemInfo) -> Option<PathBuf> {
     Some(CONTAINERD_ROOT.into())
 }
 
-/// No API tells containerd's root, and a flag or any imported configuration file can set it. Its open database shows it.
+/// No API reports containerd's root, and a flag or any imported configuration file can set it. Find it from the
+/// process's open database file.
 fn open_root(pid: i32) -> Option<PathBuf> {
     let mut open =
         fs::read_dir(format!("/proc/{pid}/fd")).ok()?.filter_map(|it| fs::read_link(it.ok()?.path()).ok());
@@ -138,9 +140,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_containerd_image_store_is_where_that_containerd_has_its_database() {
-        let folder = tempfile::tempdir().unwrap();
-        let (root, socket) = (folder.path().canonicalize().unwrap(), folder.path().join("containerd.sock"));
+    async fn containerd_root_is_found_from_its_open_database() {
+        let dir = tempfile::tempdir().unwrap();
+        let (root, socket) = (dir.path().canonicalize().unwrap(), dir.path().join("containerd.sock"));
         let root_with = async |status: [&str; 2]| {
             let info = json!({"DriverStatus": [status], "Containerd": {"Address": socket}});
             containerd_root(&serde_json::from_value(info).unwrap()).await

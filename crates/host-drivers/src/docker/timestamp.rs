@@ -13,7 +13,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_of_an_engine_are_read_to_the_microsecond() {
+    fn parses_engine_timestamps_to_the_microsecond() {
         assert_eq!(micros("1970-01-01T00:00:00Z"), Some(0));
         assert_eq!(micros("2000-02-29T12:00:00.5Z"), Some(951_825_600_500_000));
         assert_eq!(micros("2024-05-01T10:00:00.123456789Z"), Some(1_714_557_600_123_456));

@@ -1,80 +1,85 @@
-//! What an engine's error means for the next try, in the engine's own words.
+//! Classifies engine errors for retrying, and keeps the engine's message.
 
 use std::time::Duration;
 
 use bollard::errors::Error;
-use reconcile::{Trouble, TroubleKind};
+use reconcile::{StepError, StepErrorKind};
 
-/// Longest error text that is passed on, in bytes.
-const LONGEST: usize = 2000;
+/// Maximum length of an error message, in bytes.
+const MAX_MESSAGE_BYTES: usize = 2000;
 
-/// Waits for an answer, not for ever. A silent engine is [`TroubleKind::Retry`] here: others may still be answered, and
-/// whether it answers at all the next list shows.
-pub(crate) async fn within<T>(
+/// Runs an engine call with a timeout. A timeout is retryable rather than `Unavailable`: other calls may still succeed,
+/// and the next container list shows whether the engine responds at all.
+pub(crate) async fn with_timeout<T>(
     limit: Duration,
-    what: &str,
+    operation: &str,
     call: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Trouble> {
+) -> Result<T, StepError> {
     match tokio::time::timeout(limit, call).await {
-        Ok(answer) => answer.map_err(|error| of(what, error)),
-        Err(_) => Err(retry(format!("{what}: timed out after {} s", limit.as_secs()))),
+        Ok(result) => result.map_err(|error| classify(operation, error)),
+        Err(_) => Err(retryable(format!("{operation}: timed out after {} s", limit.as_secs()))),
     }
 }
 
-/// An error that another try may mend.
-pub(crate) fn retry(text: String) -> Trouble {
-    Trouble { text: shortened(text), kind: TroubleKind::Retry }
+/// Returns a transient error.
+pub(crate) fn retryable(text: String) -> StepError {
+    StepError { text: truncate(text), kind: StepErrorKind::Retry }
 }
 
-/// An error that no other try mends as things are.
-pub(crate) fn refused(text: String) -> Trouble {
-    Trouble { text: shortened(text), kind: TroubleKind::Refused }
+/// Returns a permanent error.
+pub(crate) fn refused(text: String) -> StepError {
+    StepError { text: truncate(text), kind: StepErrorKind::Refused }
 }
 
-/// Says what an error of the library means.
-pub(crate) fn of(what: &str, error: Error) -> Trouble {
+/// Classifies an error from the client library.
+pub(crate) fn classify(operation: &str, error: Error) -> StepError {
     match error {
-        Error::DockerResponseServerError { status_code, message } => answered(what, status_code, &message),
-        Error::DockerStreamError { error } => retry(format!("{what}: {error}")),
-        Error::IOError { err } => unavailable(what, &err),
-        Error::HyperResponseError { err } => unavailable(what, &err),
-        Error::HyperLegacyError { err } => unavailable(what, &err),
-        Error::RequestTimeoutError => unavailable(what, &"no answer"),
-        Error::SocketNotFoundError(path) => {
-            unavailable(what, &format!("no socket at {path}; is the engine running?"))
+        Error::DockerResponseServerError { status_code, message } => {
+            classify_response(operation, status_code, &message)
         }
-        other => retry(format!("{what}: {other}")),
+        Error::DockerStreamError { error } => retryable(format!("{operation}: {error}")),
+        Error::IOError { err } => unavailable(operation, &err),
+        Error::HyperResponseError { err } => unavailable(operation, &err),
+        Error::HyperLegacyError { err } => unavailable(operation, &err),
+        Error::RequestTimeoutError => unavailable(operation, &"no answer"),
+        Error::SocketNotFoundError(path) => {
+            unavailable(operation, &format!("no socket at {path}; is the engine running?"))
+        }
+        other => retryable(format!("{operation}: {other}")),
     }
 }
 
-fn unavailable(what: &str, error: &dyn std::fmt::Display) -> Trouble {
-    let text = shortened(format!("{what}: the engine is not responding: {error}"));
-    Trouble { text, kind: TroubleKind::Unavailable }
+fn unavailable(operation: &str, error: &dyn std::fmt::Display) -> StepError {
+    let text = truncate(format!("{operation}: the engine is not responding: {error}"));
+    StepError { text, kind: StepErrorKind::Unavailable }
 }
 
-/// The engine answered, and not well.
-fn answered(what: &str, status: u16, message: &str) -> Trouble {
+/// Classifies an HTTP error response.
+fn classify_response(operation: &str, status: u16, message: &str) -> StepError {
     let message = message.trim();
-    let text =
-        if message.is_empty() { format!("{what}: status {status}") } else { format!("{what}: {message}") };
-    let taken = message.contains("already in use by container") || message.contains("already exists");
+    let text = if message.is_empty() {
+        format!("{operation}: status {status}")
+    } else {
+        format!("{operation}: {message}")
+    };
+    let name_conflict = message.contains("already in use by container") || message.contains("already exists");
     match status {
         400 => refused(text),
-        409 if taken => refused(text),
-        _ => retry(text),
+        409 if name_conflict => refused(text),
+        _ => retryable(text),
     }
 }
 
-fn shortened(mut text: String) -> String {
-    if text.len() > LONGEST {
-        let end = (0..=LONGEST).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
+fn truncate(mut text: String) -> String {
+    if text.len() > MAX_MESSAGE_BYTES {
+        let end = (0..=MAX_MESSAGE_BYTES).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
         text.truncate(end);
         text.push('…');
     }
     text
 }
 
-/// The status that the engine answered with.
+/// Returns the HTTP status of an error response.
 pub(crate) fn status_of(error: &Error) -> Option<u16> {
     match error {
         Error::DockerResponseServerError { status_code, .. } => Some(*status_code),
@@ -87,18 +92,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_engines_words_are_kept_and_sorted_by_what_helps() {
-        let kind = |status, message: &str| answered("create", status, message).kind;
+    fn engine_messages_are_kept_and_classified() {
+        let kind = |status, message: &str| classify_response("create", status, message).kind;
         assert_eq!(
             kind(409, "The container name \"/x\" is already in use by container \"ab\""),
-            TroubleKind::Refused
+            StepErrorKind::Refused
         );
-        assert_eq!(kind(400, "invalid mount config"), TroubleKind::Refused);
-        assert_eq!(kind(409, "removal of container ab is already in progress"), TroubleKind::Retry);
-        assert_eq!(kind(500, "driver failed"), TroubleKind::Retry);
-        assert_eq!(answered("start", 500, "driver failed\n").text, "start: driver failed");
-        assert_eq!(answered("start", 500, "").text, "start: status 500");
-        let long = retry("ä".repeat(2000));
-        assert!(long.text.len() <= LONGEST + '…'.len_utf8() && long.text.ends_with('…'));
+        assert_eq!(kind(400, "invalid mount config"), StepErrorKind::Refused);
+        assert_eq!(kind(409, "removal of container ab is already in progress"), StepErrorKind::Retry);
+        assert_eq!(kind(500, "driver failed"), StepErrorKind::Retry);
+        assert_eq!(classify_response("start", 500, "driver failed\n").text, "start: driver failed");
+        assert_eq!(classify_response("start", 500, "").text, "start: status 500");
+        let long = retryable("ä".repeat(2000));
+        assert!(long.text.len() <= MAX_MESSAGE_BYTES + '…'.len_utf8() && long.text.ends_with('…'));
     }
 }

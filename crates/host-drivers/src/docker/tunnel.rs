@@ -7,24 +7,24 @@ use std::time::Duration;
 
 use bollard::query_parameters::InspectContainerOptions;
 use nix::sched::{CloneFlags, setns};
-use reconcile::Trouble;
+use reconcile::StepError;
 use tokio::net::TcpStream;
 
 use super::Engine;
 use super::exec::is_in_container;
-use super::trouble::{retry, within};
+use super::trouble::{retryable, with_timeout};
 
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Engine {
     /// Connects to a port of a running container: on loopback, or else on one of the container's addresses.
-    pub async fn dial(&self, container: &str, port: u16) -> Result<TcpStream, Trouble> {
+    pub async fn dial(&self, container: &str, port: u16) -> Result<TcpStream, StepError> {
         let call = self.docker.inspect_container(container, None::<InspectContainerOptions>);
-        let found = within(LIMIT, "inspect", call).await?;
+        let found = with_timeout(TIMEOUT, "inspect", call).await?;
         let pid = found.state.and_then(|it| i32::try_from(it.pid?).ok()).unwrap_or(0);
         let namespace =
             File::open(format!("/proc/{pid}/ns/net")).ok().filter(|_| is_in_container(pid, container));
-        let namespace = namespace.ok_or_else(|| retry("the container is not running".to_owned()))?;
+        let namespace = namespace.ok_or_else(|| retryable("the container is not running".to_owned()))?;
         let networks = found.network_settings.and_then(|it| it.networks).unwrap_or_default();
         let mut addresses: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         addresses.extend(networks.into_values().filter_map(|it| it.ip_address?.parse::<IpAddr>().ok()));
@@ -40,9 +40,9 @@ impl Engine {
         };
         connected.await.map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionRefused => {
-                retry(format!("connection refused: nothing listens on port {port}"))
+                retryable(format!("connection refused: nothing listens on port {port}"))
             }
-            _ => retry(format!("cannot connect to port {port}: {error}")),
+            _ => retryable(format!("cannot connect to port {port}: {error}")),
         })
     }
 }
@@ -50,7 +50,7 @@ impl Engine {
 fn connect(namespace: &File, addresses: &[IpAddr], port: u16) -> io::Result<std::net::TcpStream> {
     setns(namespace, CloneFlags::CLONE_NEWNET)?;
     for address in addresses {
-        match std::net::TcpStream::connect_timeout(&SocketAddr::new(*address, port), LIMIT) {
+        match std::net::TcpStream::connect_timeout(&SocketAddr::new(*address, port), TIMEOUT) {
             // Refused, or the container has no IPv6.
             Err(error) if error.kind() != io::ErrorKind::TimedOut => {}
             result => return result,

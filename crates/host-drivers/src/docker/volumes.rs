@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use bollard::models::ContainerSummary;
 use bollard::query_parameters::{ListContainersOptions, StartContainerOptions, StopContainerOptions};
-use reconcile::{Container, ContainerState, Trouble};
+use reconcile::{Container, ContainerState, StepError};
 
-use super::trouble::{retry, within};
+use super::trouble::{retryable, with_timeout};
 use super::{Engine, labels};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Longer than any sensible grace period. The engine applies the container's own.
-const STOP_LIMIT: Duration = Duration::from_hours(1);
+const STOP_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Containers that are stopped for a backup. Dropping this starts them again, and so does an agent restart.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl Stopped {
     pub async fn resume(mut self) {
         while let Some(id) = self.containers.last() {
             let start = self.engine.docker.start_container(id, None::<StartContainerOptions>);
-            if let Err(error) = within(LIMIT, "start", start).await {
+            if let Err(error) = with_timeout(TIMEOUT, "start", start).await {
                 tracing::warn!("cannot start a container after its backup: {}", error.text);
             }
             self.engine.held.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
@@ -50,10 +50,10 @@ impl Drop for Stopped {
 
 impl Engine {
     /// The directory of a volume, and whether this agent created the volume.
-    pub async fn volume_directory(&self, name: &str) -> Result<(PathBuf, bool), Trouble> {
-        let volume = within(LIMIT, "inspect volume", self.docker.inspect_volume(name)).await?;
+    pub async fn volume_directory(&self, name: &str) -> Result<(PathBuf, bool), StepError> {
+        let volume = with_timeout(TIMEOUT, "inspect volume", self.docker.inspect_volume(name)).await?;
         if volume.driver != "local" || volume.options.contains_key("device") {
-            return Err(retry(format!(
+            return Err(retryable(format!(
                 "volume {name} is not a local directory; back it up with a dump command"
             )));
         }
@@ -64,26 +64,27 @@ impl Engine {
         labels.get(labels::HOST).is_some_and(|id| id == self.host().as_str())
     }
 
-    async fn running_on(&self, volume: &str) -> Result<Vec<ContainerSummary>, Trouble> {
+    async fn running_on(&self, volume: &str) -> Result<Vec<ContainerSummary>, StepError> {
         let filters = Some(HashMap::from([("volume".to_owned(), vec![volume.to_owned()])]));
         let options = ListContainersOptions { filters, ..ListContainersOptions::default() };
-        within(LIMIT, "list containers", self.docker.list_containers(Some(options))).await
+        with_timeout(TIMEOUT, "list containers", self.docker.list_containers(Some(options))).await
     }
 
     /// Whether a running container mounts a volume.
-    pub async fn is_volume_in_use(&self, volume: &str) -> Result<bool, Trouble> {
+    pub async fn is_volume_in_use(&self, volume: &str) -> Result<bool, StepError> {
         Ok(!self.running_on(volume).await?.is_empty())
     }
 
-    /// Stops the containers that mount a volume, newest first. Fails if one is not ours, or is a job, which must not run twice.
-    pub async fn stop_volume_users(self: &Arc<Self>, volume: &str) -> Result<Stopped, Trouble> {
+    /// Stops the containers that mount a volume, newest first. Fails if one is unmanaged, or is a job, which must not
+    /// run twice.
+    pub async fn stop_volume_users(self: &Arc<Self>, volume: &str) -> Result<Stopped, StepError> {
         let users = self.running_on(volume).await?;
         let is_replica = |labels: &HashMap<String, String>| {
             self.owns(labels) && labels.get(labels::SERVICE).is_some_and(|id| !id.ends_with("-jobs"))
         };
         if let Some(other) = users.iter().find(|it| !it.labels.as_ref().is_some_and(is_replica)) {
             let name = other.names.iter().flatten().next().map_or("", |it| it.trim_start_matches('/'));
-            return Err(retry(format!(
+            return Err(retryable(format!(
                 "container {name} uses the volume and is not a replica; try again when it has ended"
             )));
         }
@@ -91,7 +92,8 @@ impl Engine {
         for id in users.into_iter().filter_map(|it| it.id) {
             self.held.lock().unwrap_or_else(PoisonError::into_inner).insert(id.clone());
             stopped.containers.push(id.clone());
-            within(STOP_LIMIT, "stop", self.docker.stop_container(&id, None::<StopContainerOptions>)).await?;
+            with_timeout(STOP_TIMEOUT, "stop", self.docker.stop_container(&id, None::<StopContainerOptions>))
+                .await?;
         }
         Ok(stopped)
     }

@@ -1,4 +1,4 @@
-//! A directory that lies in memory: as it is on most systems below /run, else by a file system of its own.
+//! Ensures that a directory is memory-backed. It usually is below `/run`; otherwise a tmpfs is mounted.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -6,49 +6,44 @@ use std::sync::{Mutex, PoisonError};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
-use reconcile::{Trouble, TroubleKind};
+use reconcile::{StepError, StepErrorKind};
 
-/// Kept by `ramfs`, which is memory that is never swapped out.
+/// The file system type of `ramfs`, which is never swapped out.
 const RAMFS_MAGIC: FsType = FsType(0x8584_58f6);
-/// Most bytes of all secrets of a host.
+/// Mount options. The size limits all secrets of a host together.
 const OPTIONS: &str = "size=64m,mode=0700";
-/// Held while one is mounted: a second one would hide what the first secret was written to.
+/// Held while mounting, because a second mount would hide secrets written to the first.
 static MOUNTING: Mutex<()> = Mutex::new(());
 
-/// Sees that a directory lies in memory.
+/// Ensures that a directory is memory-backed.
 ///
 /// # Errors
-///
-/// Refused when it does not and may not be made to: a secret is never written to a disk.
-pub(super) fn ensure(folder: &Path) -> Result<(), Trouble> {
-    let _alone = MOUNTING.lock().unwrap_or_else(PoisonError::into_inner);
-    if is_memory(folder) {
+/// `Refused` if it is not and mounting fails. A secret is never written to disk.
+pub(super) fn ensure(dir: &Path) -> Result<(), StepError> {
+    let _guard = MOUNTING.lock().unwrap_or_else(PoisonError::into_inner);
+    if is_memory(dir) {
         return Ok(());
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount(Some("muster-secrets"), folder, Some("tmpfs"), flags, Some(OPTIONS)).map_err(|error| Trouble {
-        text: format!(
-            "{} is not memory-backed, and mounting a tmpfs there failed: {error}",
-            folder.display()
-        ),
-        kind: TroubleKind::Refused,
+    mount(Some("muster-secrets"), dir, Some("tmpfs"), flags, Some(OPTIONS)).map_err(|error| StepError {
+        text: format!("{} is not memory-backed, and mounting a tmpfs there failed: {error}", dir.display()),
+        kind: StepErrorKind::Refused,
     })
 }
 
-/// Takes away the file system that [`ensure`] made, if it made one.
+/// Unmounts the tmpfs that `ensure` mounted, if any.
 ///
 /// # Errors
-///
-/// When the kernel does not let go of it.
-pub fn release(folder: &Path) -> std::io::Result<()> {
-    match umount2(folder, MntFlags::MNT_DETACH) {
-        // No file system of its own, or no such directory.
+/// If the unmount fails.
+pub fn release(dir: &Path) -> std::io::Result<()> {
+    match umount2(dir, MntFlags::MNT_DETACH) {
+        // Not a mount point, or no such directory.
         Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Whether what is written there stays in memory.
-fn is_memory(folder: &Path) -> bool {
-    statfs(folder).is_ok_and(|found| [TMPFS_MAGIC, RAMFS_MAGIC].contains(&found.filesystem_type()))
+/// Whether the directory is memory-backed.
+fn is_memory(dir: &Path) -> bool {
+    statfs(dir).is_ok_and(|found| [TMPFS_MAGIC, RAMFS_MAGIC].contains(&found.filesystem_type()))
 }

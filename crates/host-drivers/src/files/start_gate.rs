@@ -5,20 +5,20 @@ use std::path::PathBuf;
 
 use bollard::models::{Mount, MountType};
 use host_proto::desired::ReplicaSpec;
-use reconcile::Trouble;
+use reconcile::StepError;
 
-use super::{Files, memory, trouble};
-use crate::docker::FilePlaces;
+use super::{Files, io_error, memory};
+use crate::docker::FileDirs;
 
-fn path(places: &FilePlaces, spec: &ReplicaSpec) -> PathBuf {
-    places.secrets.join(format!(".start-{}", spec.replica_id))
+fn path(dirs: &FileDirs, spec: &ReplicaSpec) -> PathBuf {
+    dirs.secrets.join(format!(".start-{}", spec.replica_id))
 }
 
 /// The mount of a replica's gate, if it has one.
-pub(crate) fn mount(places: &FilePlaces, spec: &ReplicaSpec) -> Option<Mount> {
+pub(crate) fn mount(dirs: &FileDirs, spec: &ReplicaSpec) -> Option<Mount> {
     spec.wait_for_server.then(|| Mount {
         typ: Some(MountType::BIND),
-        source: Some(path(places, spec).to_string_lossy().into_owned()),
+        source: Some(path(dirs, spec).to_string_lossy().into_owned()),
         target: Some("/.muster-start".to_owned()),
         read_only: Some(true),
         ..Mount::default()
@@ -27,10 +27,10 @@ pub(crate) fn mount(places: &FilePlaces, spec: &ReplicaSpec) -> Option<Mount> {
 
 impl Files {
     /// Lets a replica start until the next boot.
-    pub(crate) fn open_start_gate(&self, spec: &ReplicaSpec) -> Result<(), Trouble> {
-        self.make_places()?;
-        memory::ensure(&self.places.secrets)?;
-        let path = path(&self.places, spec);
-        std::fs::write(&path, "").map_err(|error| trouble("write", &path, &error))
+    pub(crate) fn open_start_gate(&self, spec: &ReplicaSpec) -> Result<(), StepError> {
+        self.create_dirs()?;
+        memory::ensure(&self.dirs.secrets)?;
+        let path = path(&self.dirs, spec);
+        std::fs::write(&path, "").map_err(|error| io_error("write", &path, &error))
     }
 }

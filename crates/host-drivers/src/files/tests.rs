@@ -1,116 +1,116 @@
-//! Files are written in a directory of each test's own.
+//! Tests of file handling, each in its own directory.
 
 use host_proto::Secret;
 
 use super::*;
 
-struct World {
+struct Fixture {
     _root: tempfile::TempDir,
     files: Files,
     state: DesiredState,
 }
 
-impl World {
-    /// In memory, so that secrets need no mount.
+impl Fixture {
+    /// Uses a memory-backed directory, so that secrets need no mount.
     fn new(file: File) -> Self {
         let root = tempfile::tempdir_in("/dev/shm").unwrap();
-        let places = FilePlaces { files: root.path().join("files"), secrets: root.path().join("secrets") };
+        let dirs = FileDirs { files: root.path().join("files"), secrets: root.path().join("secrets") };
         let mut state = DesiredState::empty("epoch", 1);
         state.files.push(file);
-        Self { _root: root, files: Files::new(places), state }
+        Self { _root: root, files: Files::new(dirs), state }
     }
 
-    fn seen(&self) -> Option<FileSeen> {
+    fn status(&self) -> Option<FileStatus> {
         self.files.observe(&self.state).known().unwrap().get(&self.state.files[0].id).copied()
     }
 
-    fn write(&self) -> Result<(), Trouble> {
+    fn write(&self) -> Result<(), StepError> {
         self.files.write(&self.state.files[0])
     }
 
     fn path(&self) -> PathBuf {
-        self.files.places.of(&self.state.files[0])
+        self.files.dirs.path_of(&self.state.files[0])
     }
 }
 
 fn file(content: &[u8], secret: bool) -> File {
-    let here = fs::metadata("/proc/self").unwrap();
+    let own_process = fs::metadata("/proc/self").unwrap();
     File {
         id: "fil_1".parse().unwrap(),
         sha256: hex::encode(Sha256::digest(content)),
         size_bytes: content.len() as u64,
         inline_b64: Some(Secret::new(STANDARD.encode(content))),
         mode: 0o440,
-        uid: here.uid(),
-        gid: here.gid(),
+        uid: own_process.uid(),
+        gid: own_process.gid(),
         secret,
     }
 }
 
 #[test]
-fn a_file_is_written_with_its_mode_and_seen_to_be_right() {
+fn written_file_has_its_mode_and_is_up_to_date() {
     for secret in [false, true] {
-        let world = World::new(file(b"hello", secret));
-        assert_eq!(world.seen(), None);
-        world.write().unwrap();
-        assert_eq!(world.seen(), Some(FileSeen::Right));
-        let meta = fs::metadata(world.path()).unwrap();
+        let fixture = Fixture::new(file(b"hello", secret));
+        assert_eq!(fixture.status(), None);
+        fixture.write().unwrap();
+        assert_eq!(fixture.status(), Some(FileStatus::UpToDate));
+        let meta = fs::metadata(fixture.path()).unwrap();
         assert_eq!((meta.permissions().mode() & 0o7777, meta.len()), (0o440, 5));
-        assert_eq!(world.path().parent().unwrap().ends_with("secrets"), secret);
+        assert_eq!(fixture.path().parent().unwrap().ends_with("secrets"), secret);
     }
 }
 
 #[test]
-fn a_file_that_somebody_changed_is_wrong_and_written_again() {
-    let world = World::new(file(b"hello", false));
-    world.write().unwrap();
-    fs::set_permissions(world.path(), fs::Permissions::from_mode(0o777)).unwrap();
-    assert_eq!(world.seen(), Some(FileSeen::Wrong));
-    world.write().unwrap();
-    fs::remove_file(world.path()).unwrap();
-    fs::write(world.path(), b"hullo").unwrap();
-    fs::set_permissions(world.path(), fs::Permissions::from_mode(0o440)).unwrap();
-    assert_eq!(world.seen(), Some(FileSeen::Wrong));
-    world.write().unwrap();
-    assert_eq!(world.seen(), Some(FileSeen::Right));
+fn modified_file_is_outdated_and_rewritten() {
+    let fixture = Fixture::new(file(b"hello", false));
+    fixture.write().unwrap();
+    fs::set_permissions(fixture.path(), fs::Permissions::from_mode(0o777)).unwrap();
+    assert_eq!(fixture.status(), Some(FileStatus::Outdated));
+    fixture.write().unwrap();
+    fs::remove_file(fixture.path()).unwrap();
+    fs::write(fixture.path(), b"hullo").unwrap();
+    fs::set_permissions(fixture.path(), fs::Permissions::from_mode(0o440)).unwrap();
+    assert_eq!(fixture.status(), Some(FileStatus::Outdated));
+    fixture.write().unwrap();
+    assert_eq!(fixture.status(), Some(FileStatus::UpToDate));
 }
 
 #[test]
-fn a_content_that_is_not_what_its_hash_says_is_refused() {
+fn content_with_the_wrong_hash_is_refused() {
     let mut wrong = file(b"hello", false);
     wrong.sha256 = hex::encode(Sha256::digest(b"other"));
-    let world = World::new(wrong);
-    assert_eq!(world.write().unwrap_err().kind, TroubleKind::Refused);
-    assert_eq!(world.seen(), None);
+    let fixture = Fixture::new(wrong);
+    assert_eq!(fixture.write().unwrap_err().kind, StepErrorKind::Refused);
+    assert_eq!(fixture.status(), None);
 }
 
 #[test]
-fn what_an_interrupted_write_left_is_swept_and_what_is_not_ours_stays() {
-    let world = World::new(file(b"hello", false));
-    world.files.prepare().unwrap();
-    let folder = world.path().parent().unwrap().to_owned();
-    fs::write(folder.join(".muster-abc"), b"half").unwrap();
-    fs::write(folder.join("notes.txt"), b"mine").unwrap();
-    world.files.prepare().unwrap();
-    assert!(!folder.join(".muster-abc").exists());
-    assert!(folder.join("notes.txt").exists());
-    assert_eq!(world.seen(), None);
+fn prepare_removes_temp_files_and_keeps_unmanaged_ones() {
+    let fixture = Fixture::new(file(b"hello", false));
+    fixture.files.prepare().unwrap();
+    let dir = fixture.path().parent().unwrap().to_owned();
+    fs::write(dir.join(".muster-abc"), b"half").unwrap();
+    fs::write(dir.join("notes.txt"), b"mine").unwrap();
+    fixture.files.prepare().unwrap();
+    assert!(!dir.join(".muster-abc").exists());
+    assert!(dir.join("notes.txt").exists());
+    assert_eq!(fixture.status(), None);
 }
 
 #[test]
-fn a_removed_file_is_gone_and_removing_it_again_is_fine() {
-    let world = World::new(file(b"hello", true));
-    world.write().unwrap();
-    let id = world.state.files[0].id.clone();
-    world.files.remove(&id).unwrap();
-    assert_eq!(world.seen(), None);
-    world.files.remove(&id).unwrap();
+fn remove_is_idempotent() {
+    let fixture = Fixture::new(file(b"hello", true));
+    fixture.write().unwrap();
+    let id = fixture.state.files[0].id.clone();
+    fixture.files.remove(&id).unwrap();
+    assert_eq!(fixture.status(), None);
+    fixture.files.remove(&id).unwrap();
 }
 
 #[test]
-fn files_that_are_written_at_the_same_time_do_not_take_each_other_for_interrupted() {
-    let world = World::new(file(b"hello", false));
-    let files = &world.files;
+fn prepare_does_not_remove_temp_files_of_concurrent_writes() {
+    let fixture = Fixture::new(file(b"hello", false));
+    let files = &fixture.files;
     std::thread::scope(|scope| {
         for thread in 0..4 {
             scope.spawn(move || {
@@ -120,38 +120,38 @@ fn files_that_are_written_at_the_same_time_do_not_take_each_other_for_interrupte
                 }
             });
         }
-        // A container engine that comes back has the folders looked at while others write.
+        // `prepare` runs when the engine reconnects, possibly during writes.
         scope.spawn(|| (0..50).for_each(|_| files.prepare().unwrap()));
     });
 }
 
-/// Needs root, as CI is; for another user nothing can be mounted.
+/// Requires root, as in CI, because other users cannot mount.
 #[test]
 #[allow(clippy::print_stderr, reason = "says why there is nothing to see")]
-fn a_directory_on_a_disk_gets_one_file_system_in_memory_however_many_ask_for_it() {
+fn concurrent_callers_mount_only_one_tmpfs() {
     if !nix::unistd::geteuid().is_root() {
         eprintln!("skipped: only root mounts file systems");
         return;
     }
     for _ in 0..20 {
-        let folder = tempfile::tempdir_in("/var/tmp").unwrap();
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
         let mounts = || {
             let table = fs::read_to_string("/proc/self/mountinfo").unwrap();
-            table.lines().filter(|line| line.contains(folder.path().to_str().unwrap())).count()
+            table.lines().filter(|line| line.contains(dir.path().to_str().unwrap())).count()
         };
-        let together = std::sync::Barrier::new(8);
+        let barrier = std::sync::Barrier::new(8);
         std::thread::scope(|scope| {
             for _ in 0..8 {
                 scope.spawn(|| {
-                    together.wait();
-                    memory::ensure(folder.path()).unwrap();
+                    barrier.wait();
+                    memory::ensure(dir.path()).unwrap();
                 });
             }
         });
-        let made = mounts();
-        for _ in 0..made {
-            memory::release(folder.path()).unwrap();
+        let mounted = mounts();
+        for _ in 0..mounted {
+            memory::release(dir.path()).unwrap();
         }
-        assert_eq!((made, mounts()), (1, 0));
+        assert_eq!((mounted, mounts()), (1, 0));
     }
 }

@@ -1,5 +1,5 @@
-//! The socket that packets of a route come in by. On a host with several addresses an answer has to leave by the address
-//! that the question came to, or its sender takes it for somebody else's; the kernel says which one and takes it back.
+//! A route's UDP socket. On a multihomed host, a reply must leave from the address that the request arrived at, or the
+//! client discards it. `IP_PKTINFO` reports that address and sets it on replies.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -16,17 +16,15 @@ use tokio::net::UdpSocket;
 
 use super::relay::BUFFER;
 
-/// The socket of a route.
 #[derive(Debug)]
-pub(super) struct Door {
+pub(super) struct RouteSocket {
     socket: UdpSocket,
 }
 
-/// A packet, who sent it, and to which address of ours, where the kernel says.
+/// A packet, its sender, and its local destination address if the kernel reported it.
 pub(super) type Received = (Vec<u8>, SocketAddr, Option<IpAddr>);
 
-impl Door {
-    /// The door of a bound socket.
+impl RouteSocket {
     pub(super) fn new(socket: Socket) -> io::Result<Self> {
         if socket.domain()? == socket2::Domain::IPV6 {
             setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?;
@@ -43,7 +41,7 @@ impl Door {
             .await
     }
 
-    /// Sends a packet from an address of ours.
+    /// Sends a packet from the given local address.
     pub(super) async fn send(
         &self,
         packet: &[u8],
@@ -63,7 +61,7 @@ impl Door {
             MsgFlags::empty(),
         )?;
         let from = message.address.as_ref().and_then(address).ok_or(io::ErrorKind::InvalidData)?;
-        let to = message.cmsgs()?.find_map(|said| match said {
+        let to = message.cmsgs()?.find_map(|control| match control {
             ControlMessageOwned::Ipv4PacketInfo(info) => {
                 Some(IpAddr::V4(u32::from_be(info.ipi_spec_dst.s_addr).into()))
             }
@@ -77,22 +75,22 @@ impl Door {
     fn send_now(&self, packet: &[u8], to: SocketAddr, from: Option<IpAddr>) -> io::Result<usize> {
         let parts = [IoSlice::new(packet)];
         let (v4, v6);
-        let said = match from {
+        let control = match from {
             Some(IpAddr::V4(ip)) => {
-                let nowhere = in_addr { s_addr: 0 };
-                let ours = in_addr { s_addr: ip.to_bits().to_be() };
-                v4 = in_pktinfo { ipi_ifindex: 0, ipi_spec_dst: ours, ipi_addr: nowhere };
+                let unspecified = in_addr { s_addr: 0 };
+                let source = in_addr { s_addr: ip.to_bits().to_be() };
+                v4 = in_pktinfo { ipi_ifindex: 0, ipi_spec_dst: source, ipi_addr: unspecified };
                 vec![ControlMessage::Ipv4PacketInfo(&v4)]
             }
             Some(IpAddr::V6(ip)) => {
-                let ours = in6_addr { s6_addr: Ipv6Addr::octets(&ip) };
-                v6 = in6_pktinfo { ipi6_addr: ours, ipi6_ifindex: 0 };
+                let source = in6_addr { s6_addr: Ipv6Addr::octets(&ip) };
+                v6 = in6_pktinfo { ipi6_addr: source, ipi6_ifindex: 0 };
                 vec![ControlMessage::Ipv6PacketInfo(&v6)]
             }
             None => Vec::new(),
         };
         let to = SockaddrStorage::from(to);
-        Ok(sendmsg(self.socket.as_raw_fd(), &parts, &said, MsgFlags::empty(), Some(&to))?)
+        Ok(sendmsg(self.socket.as_raw_fd(), &parts, &control, MsgFlags::empty(), Some(&to))?)
     }
 }
 

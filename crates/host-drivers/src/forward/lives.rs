@@ -1,5 +1,5 @@
-//! The sessions that go on, by the replica that they lead to. A replica that left a route keeps its sessions; one that
-//! is gone altogether leaves its peers waiting for ever, so those sessions are ended after a while.
+//! Tracks open sessions by replica. A replica that leaves a route keeps its sessions. One that is removed entirely
+//! would leave its peers waiting forever, so its sessions are closed after a grace period.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,8 +10,8 @@ use tokio::sync::{Notify, watch};
 
 /// All sessions of the process.
 #[derive(Debug, Clone)]
-pub(super) struct Lives {
-    afterlife: Duration,
+pub(super) struct SessionTracker {
+    grace: Duration,
     shared: Arc<Shared>,
 }
 
@@ -24,54 +24,54 @@ struct Shared {
 #[derive(Debug)]
 struct Upstream {
     sessions: usize,
-    over: watch::Sender<bool>,
-    /// Marks one time that it was found gone, so that an old timer does not end what came back.
-    gone: Option<u64>,
+    closed: watch::Sender<bool>,
+    /// Identifies the current removal, so that a stale timer does not close the sessions of a replica that returned.
+    removal_id: Option<u64>,
 }
 
-/// One session, until it is dropped.
+/// Tracks one session until it is dropped.
 #[derive(Debug)]
-pub(super) struct Life {
+pub(super) struct SessionGuard {
     ip: IpAddr,
-    over: watch::Receiver<bool>,
+    closed: watch::Receiver<bool>,
     shared: Arc<Shared>,
 }
 
-impl Lives {
-    /// Sessions that go on for so long after their replica is gone: what it sent last may still be on its way.
-    pub(super) fn new(afterlife: Duration) -> Self {
-        Self { afterlife, shared: Arc::default() }
+impl SessionTracker {
+    /// Sessions continue for `grace` after their replica is removed, because its last data may still be in flight.
+    pub(super) fn new(grace: Duration) -> Self {
+        Self { grace, shared: Arc::default() }
     }
 
-    /// A session to a replica begins.
-    pub(super) fn begin(&self, ip: IpAddr) -> Life {
+    /// Registers a session to a replica.
+    pub(super) fn register(&self, ip: IpAddr) -> SessionGuard {
         let mut upstreams = self.shared.lock();
         let upstream = upstreams.entry(ip).or_insert_with(|| Upstream {
             sessions: 0,
-            over: watch::Sender::new(false),
-            gone: None,
+            closed: watch::Sender::new(false),
+            removal_id: None,
         });
         upstream.sessions += 1;
-        let over = upstream.over.subscribe();
+        let closed = upstream.closed.subscribe();
         drop(upstreams);
-        Life { ip, over, shared: Arc::clone(&self.shared) }
+        SessionGuard { ip, closed, shared: Arc::clone(&self.shared) }
     }
 
-    /// Sets an end to the sessions of replicas that are not known any more, and spares those that are known again.
+    /// Schedules the sessions of unknown replicas for closing, and cancels that for replicas that are known again.
     pub(super) fn retire(&self, known: impl Fn(IpAddr) -> bool) {
         for (ip, upstream) in self.shared.lock().iter_mut() {
             if known(*ip) {
-                upstream.gone = None;
-            } else if upstream.gone.is_none() {
-                let mark = fastrand::u64(..);
-                upstream.gone = Some(mark);
-                tokio::spawn(end(self.clone(), *ip, mark));
+                upstream.removal_id = None;
+            } else if upstream.removal_id.is_none() {
+                let removal_id = fastrand::u64(..);
+                upstream.removal_id = Some(removal_id);
+                tokio::spawn(close_after_grace(self.clone(), *ip, removal_id));
             }
         }
     }
 
-    /// Waits until no session goes on.
-    pub(super) async fn none_left(&self) {
+    /// Waits until no sessions are open.
+    pub(super) async fn wait_idle(&self) {
         loop {
             let ended = self.shared.ended.notified();
             if self.shared.lock().is_empty() {
@@ -82,12 +82,12 @@ impl Lives {
     }
 }
 
-async fn end(lives: Lives, ip: IpAddr, mark: u64) {
-    tokio::time::sleep(lives.afterlife).await;
-    if let Some(upstream) = lives.shared.lock().get(&ip)
-        && upstream.gone == Some(mark)
+async fn close_after_grace(tracker: SessionTracker, ip: IpAddr, removal_id: u64) {
+    tokio::time::sleep(tracker.grace).await;
+    if let Some(upstream) = tracker.shared.lock().get(&ip)
+        && upstream.removal_id == Some(removal_id)
     {
-        upstream.over.send_replace(true);
+        upstream.closed.send_replace(true);
     }
 }
 
@@ -97,16 +97,16 @@ impl Shared {
     }
 }
 
-impl Life {
-    /// Waits until the session has to end.
-    pub(super) async fn over(&mut self) {
-        if self.over.wait_for(|over| *over).await.is_err() {
+impl SessionGuard {
+    /// Waits until the session must close.
+    pub(super) async fn closed(&mut self) {
+        if self.closed.wait_for(|closed| *closed).await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 }
 
-impl Drop for Life {
+impl Drop for SessionGuard {
     fn drop(&mut self) {
         let mut upstreams = self.shared.lock();
         if let Some(upstream) = upstreams.get_mut(&self.ip) {
@@ -116,7 +116,7 @@ impl Drop for Life {
             }
         }
         drop(upstreams);
-        // Kept for one who is about to wait.
+        // `notify_one` stores a permit for a task that is about to wait.
         self.shared.ended.notify_one();
     }
 }

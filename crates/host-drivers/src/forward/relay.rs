@@ -1,5 +1,5 @@
-//! Two connections as one: what one side sends the other gets, and when one has said all (FIN) the other hears it while
-//! the way back stays open. A session that is silent holds no buffer.
+//! Relays data between two TCP connections. A half-close (FIN) is forwarded while the other direction stays open. An
+//! idle session holds no buffer.
 
 use std::cell::RefCell;
 use std::io;
@@ -11,64 +11,64 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-/// What one read takes at most.
+/// Maximum bytes per read.
 const CHUNK: usize = 64 * 1024;
-/// How long an open session may be silent. Databases keep connections for hours; peers that are dead are found by
-/// keepalive long before.
-const SILENT: Duration = Duration::from_secs(24 * 3600);
-/// How long a session of which one side has said all may be silent.
-const HALF_SILENT: Duration = Duration::from_secs(600);
+/// Idle timeout of an open session. Databases keep connections for hours, and keepalive detects dead peers much sooner.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Idle timeout of a half-closed session.
+const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(600);
 
 thread_local! {
-    /// One buffer for all sessions of a thread: it is never held over a wait.
+    /// Shared by all sessions of a thread; never held across an await.
     pub(super) static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK]);
 }
 
-/// Bytes carried, and when last.
+/// Byte counters and last activity of a session.
 pub(super) struct Flow<'a> {
-    begun: Instant,
+    started: Instant,
     last_ms: AtomicU64,
-    /// Sides that have said all.
+    /// Number of directions that have reached EOF.
     ended: AtomicU64,
     bytes_in: &'a AtomicU64,
     bytes_out: &'a AtomicU64,
 }
 
 enum Step {
-    Moved(usize),
-    /// The other side takes no more now: what is left of a chunk.
+    Copied(usize),
+    /// The destination would block: the bytes written, and the rest of the chunk.
     Full(usize, Vec<u8>),
-    Nothing,
-    End,
+    WouldBlock,
+    Eof,
 }
 
 impl<'a> Flow<'a> {
     pub(super) fn new(bytes_in: &'a AtomicU64, bytes_out: &'a AtomicU64) -> Self {
         let (last_ms, ended) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { begun: Instant::now(), last_ms, ended, bytes_in, bytes_out }
+        Self { started: Instant::now(), last_ms, ended, bytes_in, bytes_out }
     }
 
-    fn moved(&self, counter: &AtomicU64, bytes: usize) {
+    fn record(&self, counter: &AtomicU64, bytes: usize) {
         counter.fetch_add(bytes as u64, Ordering::Relaxed);
-        let elapsed = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let elapsed = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.last_ms.store(elapsed, Ordering::Relaxed);
     }
 
-    /// Waits until nothing was said for too long.
-    async fn silent(&self) {
+    /// Waits until the session has been idle for too long.
+    async fn idle_timeout(&self) {
         loop {
-            let limit = if self.ended.load(Ordering::Relaxed) > 0 { HALF_SILENT } else { SILENT };
-            let due = self.begun + Duration::from_millis(self.last_ms.load(Ordering::Relaxed)) + limit;
+            let limit =
+                if self.ended.load(Ordering::Relaxed) > 0 { HALF_CLOSED_TIMEOUT } else { IDLE_TIMEOUT };
+            let due = self.started + Duration::from_millis(self.last_ms.load(Ordering::Relaxed)) + limit;
             if due <= Instant::now() {
                 return;
             }
-            // Looks again at least as often as the shorter limit: one side may say its last word meanwhile.
-            tokio::time::sleep_until(due.min(Instant::now() + HALF_SILENT)).await;
+            // Recheck within the shorter timeout, because one side may half-close meanwhile.
+            tokio::time::sleep_until(due.min(Instant::now() + HALF_CLOSED_TIMEOUT)).await;
         }
     }
 }
 
-/// Prepares a connection: small messages go at once, and a peer that vanished is found within two minutes.
+/// Sets `TCP_NODELAY`, and a keepalive that detects a dead peer within two minutes.
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()
@@ -78,16 +78,20 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
-/// Ends a connection with a reset when it is dropped, so that the peer does not take what it got for all there was.
+/// Makes the connection send a reset when dropped, so that the peer does not mistake truncated data for complete.
 pub(super) fn reset(stream: &TcpStream) {
     let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
 }
 
-/// Carries until both sides have said all.
+/// Relays until both sides have reached EOF.
 ///
 /// # Errors
-/// When one side breaks or nothing is said for too long; both should be reset then.
-pub(super) async fn carry(client: &TcpStream, upstream: &TcpStream, flow: &Flow<'_>) -> io::Result<()> {
+/// If either side fails or the session times out. The caller should then reset both.
+pub(super) async fn copy_bidirectional(
+    client: &TcpStream,
+    upstream: &TcpStream,
+    flow: &Flow<'_>,
+) -> io::Result<()> {
     let both = async {
         tokio::try_join!(
             one_way(client, upstream, flow, flow.bytes_in),
@@ -96,7 +100,7 @@ pub(super) async fn carry(client: &TcpStream, upstream: &TcpStream, flow: &Flow<
     };
     tokio::select! {
         ended = both => ended.map(|_| ()),
-        () = flow.silent() => Err(io::ErrorKind::TimedOut.into()),
+        () = flow.idle_timeout() => Err(io::ErrorKind::TimedOut.into()),
     }
 }
 
@@ -104,19 +108,19 @@ async fn one_way(from: &TcpStream, to: &TcpStream, flow: &Flow<'_>, counter: &At
     loop {
         from.readable().await?;
         match step(from, to)? {
-            Step::Nothing => {}
-            Step::Moved(bytes) => flow.moved(counter, bytes),
+            Step::WouldBlock => {}
+            Step::Copied(bytes) => flow.record(counter, bytes),
             Step::Full(bytes, rest) => {
-                flow.moved(counter, bytes);
+                flow.record(counter, bytes);
                 write_all(to, &rest).await?;
-                flow.moved(counter, rest.len());
+                flow.record(counter, rest.len());
             }
-            Step::End => {
+            Step::Eof => {
                 flow.ended.fetch_add(1, Ordering::Relaxed);
                 return SockRef::from(to).shutdown(Shutdown::Write);
             }
         }
-        // A fast pair of peers must not keep the thread from the others.
+        // Yield, so that a fast pair of peers does not starve other tasks.
         tokio::task::coop::consume_budget().await;
     }
 }
@@ -124,9 +128,9 @@ async fn one_way(from: &TcpStream, to: &TcpStream, flow: &Flow<'_>, counter: &At
 fn step(from: &TcpStream, to: &TcpStream) -> io::Result<Step> {
     BUFFER.with_borrow_mut(|buffer| {
         let length = match from.try_read(buffer) {
-            Ok(0) => return Ok(Step::End),
+            Ok(0) => return Ok(Step::Eof),
             Ok(length) => length,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Step::Nothing),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Step::WouldBlock),
             Err(error) => return Err(error),
         };
         let written = match to.try_write(&buffer[..length]) {
@@ -135,7 +139,7 @@ fn step(from: &TcpStream, to: &TcpStream) -> io::Result<Step> {
             Err(error) => return Err(error),
         };
         if written == length {
-            return Ok(Step::Moved(length));
+            return Ok(Step::Copied(length));
         }
         Ok(Step::Full(written, buffer[written..length].to_vec()))
     })

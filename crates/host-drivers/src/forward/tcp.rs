@@ -1,4 +1,4 @@
-//! Connections: taken in when there is room, led to the first replica that can be reached, carried until both sides end.
+//! TCP forwarding: accepts connections within the session limit, and relays each to the first reachable replica.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,30 +8,30 @@ use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use super::Served;
+use super::ListenerState;
 use super::relay::{self, Flow};
 
-/// How long one replica may take to accept; then the next is tried.
-const CONNECT_FOR: Duration = Duration::from_secs(2);
-/// How long all may take together.
-const ALL_FOR: Duration = Duration::from_secs(10);
+/// Connect timeout per replica, after which the next is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Connect timeout for all replicas together.
+const TOTAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Takes in connections until it is dropped. While descriptors are short, the kernel's queue holds them.
-pub(super) async fn accept(listener: TcpListener, served: Arc<Served>) {
+/// Accepts connections until dropped. At the session limit, they wait in the kernel's backlog.
+pub(super) async fn accept(listener: TcpListener, state: Arc<ListenerState>) {
     loop {
         match listener.accept().await {
             Ok((client, _)) => {
-                let Ok(permit) = Arc::clone(&served.budget).acquire_owned().await else { return };
-                let served = Arc::clone(&served);
+                let Ok(permit) = Arc::clone(&state.budget).acquire_owned().await else { return };
+                let state = Arc::clone(&state);
                 tokio::spawn(async move {
-                    served.counters.accepted.fetch_add(1, Ordering::Relaxed);
-                    served.counters.active.fetch_add(1, Ordering::Relaxed);
-                    session(client, &served).await;
-                    served.counters.active.fetch_sub(1, Ordering::Relaxed);
+                    state.counters.accepted.fetch_add(1, Ordering::Relaxed);
+                    state.counters.active.fetch_add(1, Ordering::Relaxed);
+                    session(client, &state).await;
+                    state.counters.active.fetch_sub(1, Ordering::Relaxed);
                     drop(permit);
                 });
             }
-            // Out of descriptors, or the client was gone already: in both cases later is better than at once.
+            // Out of descriptors, or the client already left. Wait briefly before retrying.
             Err(error) => {
                 tracing::debug!("cannot accept a connection: {error}");
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -40,41 +40,42 @@ pub(super) async fn accept(listener: TcpListener, served: Arc<Served>) {
     }
 }
 
-async fn session(client: TcpStream, served: &Served) {
-    let Some((upstream, address)) = timeout(ALL_FOR, connect(served)).await.ok().flatten() else {
-        served.counters.failed.fetch_add(1, Ordering::Relaxed);
+async fn session(client: TcpStream, state: &ListenerState) {
+    let Some((upstream, address)) = timeout(TOTAL_CONNECT_TIMEOUT, connect(state)).await.ok().flatten()
+    else {
+        state.counters.failed.fetch_add(1, Ordering::Relaxed);
         relay::reset(&client);
         return;
     };
-    let mut life = served.lives.begin(address.ip());
-    let flow = Flow::new(&served.counters.bytes_in, &served.counters.bytes_out);
-    let carried = async {
+    let mut guard = state.sessions.register(address.ip());
+    let flow = Flow::new(&state.counters.bytes_in, &state.counters.bytes_out);
+    let relayed = async {
         relay::prepare(&client)?;
         relay::prepare(&upstream)?;
-        relay::carry(&client, &upstream, &flow).await
+        relay::copy_bidirectional(&client, &upstream, &flow).await
     };
-    let whole = tokio::select! {
-        ended = carried => ended.is_ok(),
-        () = life.over() => false,
+    let completed = tokio::select! {
+        ended = relayed => ended.is_ok(),
+        () = guard.closed() => false,
     };
-    if !whole {
+    if !completed {
         relay::reset(&client);
         relay::reset(&upstream);
     }
 }
 
-async fn connect(served: &Served) -> Option<(TcpStream, SocketAddr)> {
-    let order = served.pool().order(Instant::now());
+async fn connect(state: &ListenerState) -> Option<(TcpStream, SocketAddr)> {
+    let order = state.pool().order(Instant::now());
     for upstream in order {
-        match timeout(CONNECT_FOR, TcpStream::connect(upstream)).await {
+        match timeout(CONNECT_TIMEOUT, TcpStream::connect(upstream)).await {
             Ok(Ok(stream)) => {
-                served.pool().works(upstream);
+                state.pool().record_success(upstream);
                 return Some((stream, upstream));
             }
             Ok(Err(error)) => tracing::debug!(%upstream, "cannot connect to {upstream}: {error}"),
             Err(_) => tracing::debug!(%upstream, "timed out connecting to {upstream}"),
         }
-        served.pool().failed(upstream, Instant::now());
+        state.pool().record_failure(upstream, Instant::now());
     }
     None
 }

@@ -1,4 +1,4 @@
-//! Ports over real sockets on loopback.
+//! Tests published ports over real loopback sockets.
 
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,9 +11,9 @@ use tokio::time::timeout;
 
 use super::*;
 
-const SOON: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A replica that says its name to who connects, then what it was sent, when all was sent.
+/// Starts a replica that sends its name on connect, and echoes the input after EOF.
 async fn replica(name: &'static str) -> (SocketAddr, JoinSet<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -61,12 +61,12 @@ fn listening(results: Vec<PortResult>) -> SocketAddr {
 async fn name_of(address: SocketAddr) -> io::Result<(TcpStream, String)> {
     let mut stream = TcpStream::connect(address).await?;
     let mut name = [0; 1];
-    timeout(SOON, stream.read_exact(&mut name)).await??;
+    timeout(TIMEOUT, stream.read_exact(&mut name)).await??;
     Ok((stream, String::from_utf8_lossy(&name).into_owned()))
 }
 
 #[tokio::test]
-async fn connections_take_turns_and_a_replica_that_is_down_costs_none() {
+async fn connections_are_round_robin_and_skip_a_down_replica() {
     let ((a, _a), (b, b_task)) = (replica("a").await, replica("b").await);
     let mut ports = Ports::new(4096);
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a, b])])).await);
@@ -80,17 +80,17 @@ async fn connections_take_turns_and_a_replica_that_is_down_costs_none() {
         assert_eq!(name_of(address).await.unwrap().1, "a");
     }
     let counters = ports.counters();
-    let carried = counters.values().next().unwrap();
-    assert_eq!((carried.accepted, carried.failed, carried.bytes_out), (10, 0, 10));
+    let port_counters = counters.values().next().unwrap();
+    assert_eq!((port_counters.accepted, port_counters.failed, port_counters.bytes_out), (10, 0, 10));
 }
 
 #[tokio::test]
-async fn one_side_may_say_its_last_word_and_still_hear_the_other() {
+async fn half_close_keeps_the_other_direction_open() {
     let (a, _task) = replica("a").await;
     let mut ports = Ports::new(4096);
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await);
     let (stream, _) = name_of(address).await.unwrap();
-    // More than all buffers on the way hold, so that both directions have to wait for each other.
+    // More than all socket buffers hold, to exercise backpressure in both directions.
     let sent: Vec<u8> = (0..16_000_000_u32).map(|n| (n % 251) as u8).collect();
     let (mut read, mut write) = stream.into_split();
     let copy = sent.clone();
@@ -98,15 +98,15 @@ async fn one_side_may_say_its_last_word_and_still_hear_the_other() {
         write.write_all(&copy).await.unwrap();
         write.shutdown().await.unwrap();
     });
-    let mut got = Vec::new();
-    timeout(Duration::from_secs(30), read.read_to_end(&mut got)).await.unwrap().unwrap();
+    let mut received = Vec::new();
+    timeout(Duration::from_secs(30), read.read_to_end(&mut received)).await.unwrap().unwrap();
     writer.await.unwrap();
-    assert!(got == sent, "{} of {} bytes came back", got.len(), sent.len());
-    timeout(SOON, ports.lives.none_left()).await.unwrap();
+    assert!(received == sent, "{} of {} bytes came back", received.len(), sent.len());
+    timeout(TIMEOUT, ports.sessions.wait_idle()).await.unwrap();
 }
 
 #[tokio::test]
-async fn other_upstreams_do_not_touch_connections_that_go_on() {
+async fn changing_upstreams_does_not_affect_open_connections() {
     let ((a, _a), (b, _b)) = (replica("a").await, replica("b").await);
     let mut ports = Ports::new(4096);
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await);
@@ -117,29 +117,29 @@ async fn other_upstreams_do_not_touch_connections_that_go_on() {
         address
     );
     assert_eq!(name_of(address).await.unwrap().1, "b");
-    // The route goes altogether; the address of both is that of one replica that is still known.
-    let elsewhere = config(vec![route(RouteKind::Tcp, "127.0.0.3:0", &[b])]);
-    ports.set(&elsewhere).await;
+    // Remove the route. The upstreams share one IP address, so the old replica is still known.
+    let other_address = config(vec![route(RouteKind::Tcp, "127.0.0.3:0", &[b])]);
+    ports.set(&other_address).await;
     assert!(TcpStream::connect(address).await.is_err(), "the port is closed");
     old.write_all(b"still here").await.unwrap();
     old.shutdown().await.unwrap();
     let mut rest = String::new();
-    timeout(SOON, old.read_to_string(&mut rest)).await.unwrap().unwrap();
+    timeout(TIMEOUT, old.read_to_string(&mut rest)).await.unwrap().unwrap();
     assert_eq!(rest, "still here");
 }
 
 #[tokio::test]
-async fn connections_to_a_replica_that_is_gone_end_after_a_while() {
+async fn connections_to_a_removed_replica_close_after_the_grace_period() {
     let (a, _task) = replica("a").await;
-    let mut ports = Ports { lives: Lives::new(Duration::from_millis(100)), ..Ports::new(4096) };
+    let mut ports = Ports { sessions: SessionTracker::new(Duration::from_millis(100)), ..Ports::new(4096) };
     let address = listening(ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await);
     let (mut stream, _) = name_of(address).await.unwrap();
-    let begun = std::time::Instant::now();
+    let started = std::time::Instant::now();
     ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[])])).await;
-    let ended = timeout(SOON, stream.read_u8()).await.unwrap();
-    assert!(ended.is_err() && begun.elapsed() >= Duration::from_millis(100), "{ended:?}");
+    let ended = timeout(TIMEOUT, stream.read_u8()).await.unwrap();
+    assert!(ended.is_err() && started.elapsed() >= Duration::from_millis(100), "{ended:?}");
 
-    // One that comes back in time goes on.
+    // If the replica returns in time, its sessions continue.
     ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[a])])).await;
     let (mut stream, _) = name_of(address).await.unwrap();
     ports.set(&config(vec![route(RouteKind::Tcp, "127.0.0.1:0", &[])])).await;
@@ -157,7 +157,7 @@ async fn a_port_without_replicas_is_held_and_resets() {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_an_error_of_its_own_and_is_had_when_it_is_free() {
+async fn port_in_use_fails_alone_and_binds_once_free() {
     let (a, _task) = replica("a").await;
     let foreign = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let taken = foreign.local_addr().unwrap();
@@ -196,7 +196,7 @@ async fn without_an_address_a_port_is_open_on_both_families() {
     }
 }
 
-/// A replica that answers packets with its name before what it got.
+/// Starts a replica that echoes packets, prefixed with its name.
 async fn udp_replica(name: &'static str) -> (SocketAddr, JoinSet<()>) {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
@@ -237,7 +237,7 @@ async fn packets_of_a_client_go_to_one_replica_until_it_is_down() {
         assert_eq!(exchange(&two, "2").await.as_deref(), Some("b2"));
     }
     drop(a_task);
-    // The kernel says that nobody listens only after a packet was sent: one or two are lost, as on any network.
+    // The kernel reports an unreachable port only after a send, so one or two packets are lost.
     let mut answers = Vec::new();
     for _ in 0..5 {
         answers.extend(exchange(&one, "1").await);
@@ -260,21 +260,21 @@ async fn a_replica_that_left_a_route_gets_no_more_packets_and_a_closed_port_is_f
 }
 
 #[tokio::test]
-async fn an_answer_comes_from_the_address_that_was_asked() {
+async fn udp_reply_comes_from_the_destination_address() {
     let (a, _task) = udp_replica("a").await;
     let mut ports = Ports::new(4096);
     let mut open = route(RouteKind::Udp, "127.0.0.1:0", &[a]);
     open.listen_ip = None;
     let port = listening(ports.set(&config(vec![open])).await).port();
-    // A connected socket takes answers from the address that it asked only.
-    for asked in ["127.0.0.1", "127.0.0.77", "127.9.9.9"] {
-        let client = client_of(SocketAddr::new(asked.parse().unwrap(), port)).await;
-        assert_eq!(exchange(&client, "x").await.as_deref(), Some("ax"), "{asked}");
+    // A connected socket accepts replies only from its peer address.
+    for destination in ["127.0.0.1", "127.0.0.77", "127.9.9.9"] {
+        let client = client_of(SocketAddr::new(destination.parse().unwrap(), port)).await;
+        assert_eq!(exchange(&client, "x").await.as_deref(), Some("ax"), "{destination}");
     }
 }
 
-/// Two routes of one port that lead to the same, for every address and for one.
-fn on_all_and_one(kind: RouteKind, port: u16, upstream: SocketAddr) -> [Route; 2] {
+/// Returns a wildcard and a single-address route with the same port and upstream.
+fn wildcard_and_specific(kind: RouteKind, port: u16, upstream: SocketAddr) -> [Route; 2] {
     let narrow = route(kind, &format!("127.0.0.1:{port}"), &[upstream]);
     [Route { id: "rte_wide".parse().unwrap(), listen_ip: None, ..narrow.clone() }, narrow]
 }
@@ -298,10 +298,10 @@ async fn all_listen(ports: &mut Ports, routes: &[Route]) {
 }
 
 #[tokio::test]
-async fn a_port_goes_from_every_address_to_one_and_back_while_both_are_wanted_in_between() {
+async fn port_moves_between_wildcard_and_specific_address() {
     let (a, _a) = replica("a").await;
     let port = free_port();
-    let [wide, narrow] = on_all_and_one(RouteKind::Tcp, port, a);
+    let [wide, narrow] = wildcard_and_specific(RouteKind::Tcp, port, a);
     let zero = Route {
         listen_ip: Some(Ipv4Addr::UNSPECIFIED.into()),
         id: "rte_zero".parse().unwrap(),
@@ -322,25 +322,25 @@ async fn a_port_goes_from_every_address_to_one_and_back_while_both_are_wanted_in
         let answers = [name_of(at(1)).await.is_ok(), name_of(at(2)).await.is_ok()];
         assert_eq!(answers, open, "{routes:?}");
     }
-    // A connection that goes on is not touched by any of it.
+    // An open connection is unaffected.
     let (mut stream, _) = name_of(at(1)).await.unwrap();
     all_listen(&mut ports, &[wide.clone(), narrow.clone()]).await;
     all_listen(&mut ports, &[wide]).await;
     stream.write_all(b"x").await.unwrap();
     stream.shutdown().await.unwrap();
     let mut rest = String::new();
-    timeout(SOON, stream.read_to_string(&mut rest)).await.unwrap().unwrap();
+    timeout(TIMEOUT, stream.read_to_string(&mut rest)).await.unwrap().unwrap();
     assert_eq!(rest, "x");
 }
 
 #[tokio::test]
-async fn a_port_on_an_address_that_the_host_does_not_have_is_told_while_the_wider_one_serves() {
+async fn unassigned_address_is_reported_while_the_wildcard_serves() {
     let (a, _a) = replica("a").await;
     let port = free_port();
-    let [wide, narrow] = on_all_and_one(RouteKind::Tcp, port, a);
-    let elsewhere = Route { listen_ip: Some([192, 0, 2, 77].into()), ..narrow };
+    let [wide, narrow] = wildcard_and_specific(RouteKind::Tcp, port, a);
+    let other_address = Route { listen_ip: Some([192, 0, 2, 77].into()), ..narrow };
     let mut ports = Ports::new(4096);
-    let results = ports.set(&config(vec![wide, elsewhere])).await;
+    let results = ports.set(&config(vec![wide, other_address])).await;
     assert!(results[0].listening.is_ok(), "{results:?}");
     let error = results[1].listening.as_ref().unwrap_err();
     assert_eq!(error.to_string(), "the address is not assigned to this host");
@@ -348,11 +348,11 @@ async fn a_port_on_an_address_that_the_host_does_not_have_is_told_while_the_wide
 }
 
 #[tokio::test]
-async fn a_port_of_one_address_stays_open_when_another_program_keeps_it_from_becoming_wider() {
+async fn specific_port_stays_open_when_the_wildcard_bind_fails() {
     let (a, _a) = replica("a").await;
     let port = free_port();
     let _foreign = TcpListener::bind(("127.0.0.2", port)).await.unwrap();
-    let [wide, narrow] = on_all_and_one(RouteKind::Tcp, port, a);
+    let [wide, narrow] = wildcard_and_specific(RouteKind::Tcp, port, a);
     let mut ports = Ports::new(4096);
     all_listen(&mut ports, std::slice::from_ref(&narrow)).await;
     for _ in 0..2 {
@@ -364,11 +364,11 @@ async fn a_port_of_one_address_stays_open_when_another_program_keeps_it_from_bec
 }
 
 #[tokio::test]
-async fn two_routes_of_one_port_that_lead_to_different_replicas_are_not_taken_for_one() {
+async fn routes_with_different_upstreams_do_not_share_a_socket() {
     let ((a, _a), (b, _b)) = (replica("a").await, replica("b").await);
     let port = free_port();
-    let [wide, _] = on_all_and_one(RouteKind::Tcp, port, a);
-    let [_, narrow] = on_all_and_one(RouteKind::Tcp, port, b);
+    let [wide, _] = wildcard_and_specific(RouteKind::Tcp, port, a);
+    let [_, narrow] = wildcard_and_specific(RouteKind::Tcp, port, b);
     let mut ports = Ports::new(4096);
     let results = ports.set(&config(vec![wide, narrow])).await;
     assert!(results[0].listening.is_ok(), "{results:?}");
@@ -376,10 +376,10 @@ async fn two_routes_of_one_port_that_lead_to_different_replicas_are_not_taken_fo
 }
 
 #[tokio::test]
-async fn packets_are_answered_while_a_port_goes_from_every_address_to_one() {
+async fn udp_is_served_while_moving_from_wildcard_to_specific_address() {
     let (a, _a) = udp_replica("a").await;
     let port = free_port();
-    let [wide, narrow] = on_all_and_one(RouteKind::Udp, port, a);
+    let [wide, narrow] = wildcard_and_specific(RouteKind::Udp, port, a);
     let mut ports = Ports::new(4096);
     for routes in
         [vec![wide.clone()], vec![wide.clone(), narrow.clone()], vec![narrow.clone()], vec![narrow, wide]]

@@ -1,5 +1,5 @@
-//! Packets: those of one client go to one replica, from a socket of its own, so that answers find back. A client that
-//! is silent for a minute is forgotten.
+//! UDP forwarding. Each client is pinned to one replica through its own socket, so that replies can be routed back. A
+//! session expires after a minute of inactivity.
 
 use std::collections::HashMap;
 use std::io::{self, Read as _};
@@ -14,15 +14,15 @@ use tokio::net::UdpSocket;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::timeout;
 
-use super::Served;
-use super::door::Door;
-use super::lives::Life;
+use super::ListenerState;
+use super::door::RouteSocket;
+use super::lives::SessionGuard;
 use super::relay::BUFFER;
 
-/// How long client and replica may both be silent.
-const SILENT: Duration = Duration::from_secs(60);
+/// Idle timeout of a session.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Who sends, and to which address of ours: what an answer needs to find back.
+/// A client's address and the local address that it sent to, which together address a reply.
 type Client = (SocketAddr, Option<IpAddr>);
 type Table = Arc<Mutex<HashMap<Client, Arc<Session>>>>;
 
@@ -30,33 +30,33 @@ type Table = Arc<Mutex<HashMap<Client, Arc<Session>>>>;
 struct Session {
     upstream: SocketAddr,
     socket: UdpSocket,
-    /// Whether the client has sent since it was looked at last.
-    heard: AtomicBool,
-    /// Tells the task of the way back that the session is over.
-    over: Notify,
+    /// Whether the client has sent since the last idle check.
+    client_active: AtomicBool,
+    /// Stops the session's reply task.
+    closed: Notify,
 }
 
-/// What a session holds while it goes on.
-struct Held {
-    life: Life,
+/// Resources that a session holds while open.
+struct SessionResources {
+    guard: SessionGuard,
     _permit: OwnedSemaphorePermit,
 }
 
-/// What a packet needs on its way.
-struct Way {
+/// Forwards the packets of one route.
+struct Forwarder {
     table: Table,
-    door: Arc<Door>,
-    served: Arc<Served>,
+    socket: Arc<RouteSocket>,
+    state: Arc<ListenerState>,
 }
 
-/// Takes in packets until it is dropped; then the ways back end with their silence.
-pub(super) async fn receive(door: Door, served: Arc<Served>) {
-    let way = Way { table: Table::default(), door: Arc::new(door), served };
+/// Receives packets until dropped. The reply tasks then end on their idle timeout.
+pub(super) async fn receive(route_socket: RouteSocket, state: Arc<ListenerState>) {
+    let forwarder = Forwarder { table: Table::default(), socket: Arc::new(route_socket), state };
     loop {
-        match way.door.receive().await {
+        match forwarder.socket.receive().await {
             Ok((packet, from, to)) => {
-                if way.send((from, to), &packet).await.is_none() {
-                    way.served.counters.dropped.fetch_add(1, Ordering::Relaxed);
+                if forwarder.send((from, to), &packet).await.is_none() {
+                    forwarder.state.counters.dropped.fetch_add(1, Ordering::Relaxed);
                 }
             }
             Err(error) => {
@@ -67,20 +67,20 @@ pub(super) async fn receive(door: Door, served: Arc<Served>) {
     }
 }
 
-impl Way {
-    /// Sends a packet on. A replica that refused an earlier one is left for another, once.
+impl Forwarder {
+    /// Forwards a packet. If the replica refused an earlier one, retries once with another.
     async fn send(&self, client: Client, packet: &[u8]) -> Option<()> {
         for _ in 0..2 {
             let session = self.session(client).await?;
             match session.socket.send(packet).await {
                 Ok(sent) => {
-                    session.heard.store(true, Ordering::Relaxed);
-                    self.served.counters.bytes_in.fetch_add(sent as u64, Ordering::Relaxed);
+                    session.client_active.store(true, Ordering::Relaxed);
+                    self.state.counters.bytes_in.fetch_add(sent as u64, Ordering::Relaxed);
                     return Some(());
                 }
                 Err(_) => {
-                    self.served.pool().failed(session.upstream, Instant::now());
-                    forget(&self.table, client, &session);
+                    self.state.pool().record_failure(session.upstream, Instant::now());
+                    remove_session(&self.table, client, &session);
                 }
             }
         }
@@ -90,58 +90,65 @@ impl Way {
     async fn session(&self, client: Client) -> Option<Arc<Session>> {
         let known = lock(&self.table).get(&client).cloned();
         if let Some(session) = known {
-            if self.served.pool().has(session.upstream) {
+            if self.state.pool().contains(session.upstream) {
                 return Some(session);
             }
-            forget(&self.table, client, &session);
+            remove_session(&self.table, client, &session);
         }
-        let permit = Arc::clone(&self.served.budget).try_acquire_owned().ok()?;
-        let upstream = *self.served.pool().order(Instant::now()).first()?;
+        let permit = Arc::clone(&self.state.budget).try_acquire_owned().ok()?;
+        let upstream = *self.state.pool().order(Instant::now()).first()?;
         let session = Arc::new(Session {
             upstream,
             socket: connected(upstream).await.ok()?,
-            heard: AtomicBool::new(true),
-            over: Notify::new(),
+            client_active: AtomicBool::new(true),
+            closed: Notify::new(),
         });
         lock(&self.table).insert(client, Arc::clone(&session));
-        let held = Held { life: self.served.lives.begin(upstream.ip()), _permit: permit };
-        self.spawn_way_back(client, Arc::clone(&session), held);
+        let resources =
+            SessionResources { guard: self.state.sessions.register(upstream.ip()), _permit: permit };
+        self.spawn_reply_task(client, Arc::clone(&session), resources);
         Some(session)
     }
 
-    fn spawn_way_back(&self, client: Client, session: Arc<Session>, held: Held) {
-        let (table, door, served) =
-            (Arc::clone(&self.table), Arc::downgrade(&self.door), Arc::clone(&self.served));
-        served.counters.accepted.fetch_add(1, Ordering::Relaxed);
-        served.counters.active.fetch_add(1, Ordering::Relaxed);
+    fn spawn_reply_task(&self, client: Client, session: Arc<Session>, resources: SessionResources) {
+        let (table, route_socket, state) =
+            (Arc::clone(&self.table), Arc::downgrade(&self.socket), Arc::clone(&self.state));
+        state.counters.accepted.fetch_add(1, Ordering::Relaxed);
+        state.counters.active.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
-            way_back(&session, &door, client, &served, held).await;
-            served.counters.active.fetch_sub(1, Ordering::Relaxed);
-            forget(&table, client, &session);
+            forward_replies(&session, &route_socket, client, &state, resources).await;
+            state.counters.active.fetch_sub(1, Ordering::Relaxed);
+            remove_session(&table, client, &session);
         });
     }
 }
 
-/// Carries answers until both sides were silent for long, the replica refuses, or the session is over. It does not hold
-/// the route's socket: a port that is closed is free at once.
-async fn way_back(session: &Session, door: &Weak<Door>, client: Client, served: &Served, mut held: Held) {
+/// Forwards replies until the session is idle or closed, or the replica refuses. It holds the route's socket weakly, so
+/// that a closed port is released immediately.
+async fn forward_replies(
+    session: &Session,
+    route_socket: &Weak<RouteSocket>,
+    client: Client,
+    state: &ListenerState,
+    mut resources: SessionResources,
+) {
     loop {
         let received = tokio::select! {
-            received = timeout(SILENT, reply(&session.socket)) => received,
-            () = session.over.notified() => return,
-            () = held.life.over() => return,
+            received = timeout(IDLE_TIMEOUT, reply(&session.socket)) => received,
+            () = session.closed.notified() => return,
+            () = resources.guard.closed() => return,
         };
         match received {
             Ok(Ok(packet)) => {
-                served.counters.bytes_out.fetch_add(packet.len() as u64, Ordering::Relaxed);
-                let Some(door) = door.upgrade() else { return };
-                let _ = door.send(&packet, client.0, client.1).await;
+                state.counters.bytes_out.fetch_add(packet.len() as u64, Ordering::Relaxed);
+                let Some(route_socket) = route_socket.upgrade() else { return };
+                let _ = route_socket.send(&packet, client.0, client.1).await;
             }
             Ok(Err(_)) => {
-                served.pool().failed(session.upstream, Instant::now());
+                state.pool().record_failure(session.upstream, Instant::now());
                 return;
             }
-            Err(_) if session.heard.swap(false, Ordering::Relaxed) => {}
+            Err(_) if session.client_active.swap(false, Ordering::Relaxed) => {}
             Err(_) => return,
         }
     }
@@ -155,11 +162,11 @@ async fn reply(socket: &UdpSocket) -> io::Result<Vec<u8>> {
 }
 
 async fn connected(upstream: SocketAddr) -> io::Result<UdpSocket> {
-    let own: IpAddr = match upstream {
+    let local_ip: IpAddr = match upstream {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let socket = UdpSocket::bind((own, 0)).await?;
+    let socket = UdpSocket::bind((local_ip, 0)).await?;
     socket.connect(upstream).await?;
     Ok(socket)
 }
@@ -168,9 +175,9 @@ fn lock(table: &Table) -> MutexGuard<'_, HashMap<Client, Arc<Session>>> {
     table.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Takes a session out of the table, unless another has its place already.
-fn forget(table: &Table, client: Client, session: &Arc<Session>) {
-    session.over.notify_one();
+/// Removes a session from the table, unless it was already replaced.
+fn remove_session(table: &Table, client: Client, session: &Arc<Session>) {
+    session.closed.notify_one();
     let mut table = lock(table);
     if table.get(&client).is_some_and(|known| Arc::ptr_eq(known, session)) {
         table.remove(&client);

@@ -22,7 +22,7 @@ pub(super) fn decode_key(base64: &str) -> Option<Key> {
     BASE64_STANDARD.decode(base64).ok()?.try_into().ok()
 }
 
-/// What a device knows about a peer.
+/// A device's endpoint and traffic counters for a peer.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Counters {
     pub(super) endpoint: Option<SocketAddr>,

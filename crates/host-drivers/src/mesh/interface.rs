@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 
 use futures_util::TryStreamExt as _;
 use host_proto::mesh::{INTERFACE, PORT};
-use host_proto::message::{TakenBlock, Taker};
+use host_proto::message::{SubnetUser, UsedSubnet};
 use nix::net::if_::if_nametoindex;
 use reconcile::firewall::Subnet;
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkInfo};
@@ -16,7 +16,7 @@ use rtnetlink::{Handle, LinkUnspec, LinkWireguard, RouteMessageBuilder};
 
 use super::Config;
 
-/// The metrics of the two routes to a subnet, which also mark them as ours.
+/// Route metrics of the tunnel and blackhole routes to a subnet. They also identify managed routes.
 const TUNNEL: u32 = 50_500;
 pub(crate) const BLACKHOLE: u32 = 50_501;
 
@@ -64,9 +64,9 @@ impl Interface {
             io::ErrorKind::AddrInUse => io::Error::other(format!("UDP port {PORT}: {error}")),
             _ => error,
         })?;
-        let taken = crate::blocks::of_machine();
+        let used_subnets = crate::blocks::of_machine();
         // Taking an address of the host's own network could cut it off from its gateway.
-        if let Some(other) = Subnet::new(address, 32).ok().and_then(|it| conflict(&taken, it)) {
+        if let Some(other) = Subnet::new(address, 32).ok().and_then(|it| conflict(&used_subnets, it)) {
             return Err(io::Error::other(format!(
                 "mesh address {address} overlaps {other}; change the server's --mesh-range, then remove and join the hosts again"
             )));
@@ -74,7 +74,7 @@ impl Interface {
         self.0.address().add(index, address.into(), 32).replace().execute().await.map_err(io_error)?;
         let (mut missing, mut problems) = (BTreeSet::new(), Vec::new());
         for subnet in config.peers.iter().flat_map(|it| &it.subnets) {
-            match conflict(&taken, *subnet) {
+            match conflict(&used_subnets, *subnet) {
                 Some(other) => problems.push(format!(
                     "{subnet} of another host is unreachable because it overlaps {other}; renumber one of the two"
                 )),
@@ -94,11 +94,12 @@ impl Interface {
         Ok(problems)
     }
 
-    /// Deletes our routes that are not in `wanted`, and leaves in it those that are missing.
+    /// Deletes the managed routes that are not in `wanted`, and leaves only the missing ones in it.
     async fn prune_routes(&self, wanted: &mut BTreeSet<(Subnet, u32)>) -> io::Result<()> {
         let all = self.0.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
-        let stale =
-            all.try_filter(|route| std::future::ready(ours(route).is_some_and(|it| !wanted.remove(&it))));
+        let stale = all.try_filter(|route| {
+            std::future::ready(managed_route(route).is_some_and(|it| !wanted.remove(&it)))
+        });
         for route in stale.try_collect::<Vec<_>>().await.map_err(io_error)? {
             self.0.route().del(route).execute().await.map_err(io_error)?;
         }
@@ -107,16 +108,16 @@ impl Interface {
 }
 
 /// The host's own network that a subnet overlaps. A wider route, such as a VPN's 10.0.0.0/8, leaves room for ours.
-fn conflict(taken: &[TakenBlock], subnet: Subnet) -> Option<String> {
-    taken.iter().find_map(|it| {
+fn conflict(used_subnets: &[UsedSubnet], subnet: Subnet) -> Option<String> {
+    used_subnets.iter().find_map(|it| {
         let block: Subnet = it.block.parse().ok()?;
         let inside = block.prefix() >= subnet.prefix() && subnet.contains(block.base());
-        let around = it.by != Taker::Route && block.contains(subnet.base());
+        let around = it.by != SubnetUser::Route && block.contains(subnet.base());
         (inside || around).then(|| format!("{block} on {}", it.name))
     })
 }
 
-fn ours(route: &RouteMessage) -> Option<(Subnet, u32)> {
+fn managed_route(route: &RouteMessage) -> Option<(Subnet, u32)> {
     let metric = [TUNNEL, BLACKHOLE]
         .into_iter()
         .find(|it| route.attributes.contains(&RouteAttribute::Priority(*it)))?;

@@ -14,7 +14,7 @@ use super::probe::Prober;
 use super::{Config, Identity, Peer};
 
 /// How often the address and routes are restored, in case another program removed them.
-const RESYNC_EVERY: Duration = Duration::from_secs(10);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Tunnel {
     address: Ipv4Addr,
@@ -28,7 +28,7 @@ pub(super) struct Tunnel {
 }
 
 struct Tracked {
-    /// What the device has.
+    /// The peer configuration that the device has.
     applied: Option<Peer>,
     created: Instant,
     link: Link,
@@ -55,7 +55,8 @@ impl Tunnel {
     /// Applies what has changed, sends the probes that are due and reports. Only `peers` get a tunnel.
     pub(super) async fn tick(&mut self, config: &Config, peers: &[Peer]) -> io::Result<MeshStatus> {
         let counters = self.device.counters().await?;
-        if self.synced.as_ref().is_none_or(|(synced, at)| synced != config || at.elapsed() > RESYNC_EVERY) {
+        if self.synced.as_ref().is_none_or(|(synced, at)| synced != config || at.elapsed() > RESYNC_INTERVAL)
+        {
             self.problems = self.interface.configure(self.address, config).await?;
             self.synced = Some((config.clone(), Instant::now()));
         }
@@ -69,9 +70,9 @@ impl Tunnel {
             let new =
                 || Tracked { applied: None, created: Instant::now(), link: Link::default(), rtt_us: None };
             let tracked = self.peers.entry(peer.key).or_insert_with(new);
-            let (now, seen) =
+            let (now, peer_counters) =
                 (tracked.created.elapsed(), counters.get(&peer.key).copied().unwrap_or_default());
-            let endpoint = tracked.link.next_endpoint(now, seen.rx_bytes, &peer.endpoints);
+            let endpoint = tracked.link.next_endpoint(now, peer_counters.rx_bytes, &peer.endpoints);
             if endpoint.is_some() || tracked.applied.as_ref() != Some(peer) {
                 self.device.set_peer(peer, endpoint).await?;
                 tracked.applied = Some(peer.clone());
@@ -83,10 +84,10 @@ impl Tunnel {
             links.push(LinkStatus {
                 host_id: peer.host_id.clone(),
                 state,
-                endpoint: endpoint.or(seen.endpoint),
+                endpoint: endpoint.or(peer_counters.endpoint),
                 rtt_us: tracked.rtt_us.filter(|_| state != LinkState::Down),
-                rx_bytes: seen.rx_bytes,
-                tx_bytes: seen.tx_bytes,
+                rx_bytes: peer_counters.rx_bytes,
+                tx_bytes: peer_counters.tx_bytes,
             });
         }
         Ok(MeshStatus {

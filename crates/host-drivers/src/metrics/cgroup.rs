@@ -1,29 +1,29 @@
-//! What a container uses, from its control groups: of version 1, where each controller has a tree of its own, or 2.
+//! Reads a container's resource usage from cgroup v1 (one hierarchy per controller) or v2.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Limits beyond this are none: version 1 writes "no limit" as a huge number.
+/// Larger limits mean unlimited, which cgroup v1 writes as a huge number.
 const NO_LIMIT: u64 = 1 << 60;
 
-/// What a container uses.
+/// A container's resource usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Usage {
     pub(super) cpu_us: u64,
-    /// Without what the kernel could drop.
+    /// Excludes reclaimable memory.
     pub(super) memory_bytes: u64,
     /// 0 if there is none.
     pub(super) limit_bytes: u64,
     pub(super) pids: u64,
 }
 
-/// Reads what the container uses whose first process is in these groups (the text of `/proc/PID/cgroup`). `None` when
-/// they are not of this container: its process has ended, and the number may be another one's.
+/// Reads a container's usage, given the contents of its main process's `/proc/PID/cgroup`. Returns `None` if those
+/// groups are not the container's: its process has exited and the PID may have been reused.
 pub(super) fn read(root: &Path, groups: &str, container: &str) -> Option<Usage> {
     if !groups.contains(container) {
         return None;
     }
-    let v1 = |controller: &str| folder_v1(root, groups, controller);
+    let v1 = |controller: &str| dir_v1(root, groups, controller);
     match v1("memory") {
         Some(memory) => Some(Usage {
             cpu_us: number(&v1("cpuacct")?.join("cpuacct.usage")) / 1000,
@@ -34,27 +34,28 @@ pub(super) fn read(root: &Path, groups: &str, container: &str) -> Option<Usage> 
         }),
         None => {
             let path = groups.lines().find_map(|line| line.strip_prefix("0::"))?;
-            let folder = root.join(path.trim_start_matches('/'));
+            let dir = root.join(path.trim_start_matches('/'));
             Some(Usage {
-                cpu_us: field(&folder.join("cpu.stat"), "usage_usec"),
-                memory_bytes: number(&folder.join("memory.current"))
-                    .saturating_sub(field(&folder.join("memory.stat"), "inactive_file")),
-                limit_bytes: limit(&folder.join("memory.max")),
-                pids: number(&folder.join("pids.current")),
+                cpu_us: field(&dir.join("cpu.stat"), "usage_usec"),
+                memory_bytes: number(&dir.join("memory.current"))
+                    .saturating_sub(field(&dir.join("memory.stat"), "inactive_file")),
+                limit_bytes: limit(&dir.join("memory.max")),
+                pids: number(&dir.join("pids.current")),
             })
         }
     }
 }
 
-/// The folder of a controller in version 1: of `4:cpu,cpuacct:/docker/ab` either name, as the system mounts it.
-fn folder_v1(root: &Path, groups: &str, controller: &str) -> Option<PathBuf> {
+/// Returns a controller's v1 directory. For `4:cpu,cpuacct:/docker/ab`, the system may mount it under the combined or
+/// the single name.
+fn dir_v1(root: &Path, groups: &str, controller: &str) -> Option<PathBuf> {
     let (names, path) = groups.lines().find_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (names, path) = (parts.next()?, parts.next()?);
         names.split(',').any(|name| name == controller).then_some((names, path))
     })?;
     let path = path.trim_start_matches('/');
-    [names, controller].iter().map(|mounted| root.join(mounted).join(path)).find(|folder| folder.is_dir())
+    [names, controller].iter().map(|mounted| root.join(mounted).join(path)).find(|dir| dir.is_dir())
 }
 
 fn number(path: &Path) -> u64 {

@@ -1,22 +1,24 @@
-//! Interfaces, as `/proc/net/dev` lists them.
+//! Parses the interface counters in `/proc/net/dev`.
 
 use host_proto::message::NetMetrics;
 use procfs_core::FromBufRead;
 use procfs_core::net::InterfaceDeviceStatus;
 use std::collections::BTreeMap;
 
-/// Interfaces of containers: each is counted with its replica already.
-const OF_CONTAINERS: [&str; 2] = ["veth", "lo"];
+/// Interfaces excluded from host metrics: loopback, and container interfaces, which are counted with their replicas.
+const EXCLUDED_PREFIXES: [&str; 2] = ["veth", "lo"];
 
 /// The interfaces of the machine itself.
 pub(super) fn interfaces(text: &str) -> Vec<NetMetrics> {
-    lines(text).filter(|one| !OF_CONTAINERS.iter().any(|prefix| one.iface.starts_with(prefix))).collect()
+    lines(text)
+        .filter(|interface| !EXCLUDED_PREFIXES.iter().any(|prefix| interface.iface.starts_with(prefix)))
+        .collect()
 }
 
-/// Bytes in and out of a container.
+/// Returns a container's received and sent bytes.
 pub(super) fn totals(text: &str) -> (u64, u64) {
-    let outer = lines(text).filter(|one| one.iface != "lo");
-    outer.fold((0, 0), |(rx, tx), one| (rx + one.rx_bytes, tx + one.tx_bytes))
+    let external = lines(text).filter(|interface| interface.iface != "lo");
+    external.fold((0, 0), |(rx, tx), interface| (rx + interface.rx_bytes, tx + interface.tx_bytes))
 }
 
 fn lines(text: &str) -> impl Iterator<Item = NetMetrics> {

@@ -1,5 +1,5 @@
-//! The agent's end of netd's socket. A connection is made for each request: there are few, and netd may have been
-//! started anew in between.
+//! The agent's client for netd's socket. Each request opens a new connection, since requests are rare and netd may have
+//! restarted.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,88 +13,86 @@ use super::config::Config;
 use super::item::ItemStatus;
 use super::wire::{self, Request, Response, Status};
 
-/// How long a request may take. netd answers within milliseconds; one that hangs must not hang the agent.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Request timeout. netd responds within milliseconds, and a hung netd must not block the agent.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Between two connections that only wait for its end.
-const BREATH: Duration = Duration::from_millis(100);
+/// Delay between connections while waiting for netd to exit.
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
-/// A way to ask netd.
+/// A client for netd.
 #[derive(Debug, Clone)]
 pub struct Client {
     socket: PathBuf,
 }
 
-/// Why netd gave no answer.
+/// A failed request to netd.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Nobody listens: netd does not run.
+    /// netd is not running.
     #[error("netd is not running: nothing is listening on {}", socket.display())]
     NotRunning {
-        /// Where.
         socket: PathBuf,
-        /// What the kernel says.
         #[source]
         source: io::Error,
     },
     /// The connection broke.
     #[error("cannot communicate with netd")]
     Io(#[from] io::Error),
-    /// It gave no answer in time.
-    #[error("netd did not respond within {} seconds", PATIENCE.as_secs())]
+    /// netd did not respond in time.
+    #[error("netd did not respond within {} seconds", REQUEST_TIMEOUT.as_secs())]
     Timeout,
-    /// It did not understand, or answered something else.
+    /// netd rejected the request or sent an unexpected response.
     #[error("netd rejected the request: {0}")]
     Refused(String),
 }
 
 impl Client {
-    /// A client for netd's socket; nothing is opened yet.
+    /// Creates a client without connecting.
     pub fn new(socket: impl AsRef<Path>) -> Self {
         Self { socket: socket.as_ref().to_owned() }
     }
 
-    /// Has netd serve a configuration, and hears how each item stands.
+    /// Applies a configuration and returns the status of each item.
     ///
     /// # Errors
-    /// When netd does not run or does not answer; it goes on with what it had.
+    /// If netd is not running or does not respond. It then keeps its previous configuration.
     pub async fn set(&self, config: &Config) -> Result<Vec<ItemStatus>, ClientError> {
-        match self.ask(Request::Set(Box::new(config.clone()))).await? {
+        match self.request(Request::Set(Box::new(config.clone()))).await? {
             Response::Results(items) => Ok(items),
             other => Err(unexpected(other)),
         }
     }
 
-    /// Asks how netd stands.
+    /// Returns netd's status.
     ///
     /// # Errors
-    /// When netd does not run or does not answer.
+    /// If netd is not running or does not respond.
     pub async fn status(&self) -> Result<Status, ClientError> {
-        match self.ask(Request::Status).await? {
+        match self.request(Request::Status).await? {
             Response::Status(status) => Ok(*status),
             other => Err(unexpected(other)),
         }
     }
 
-    /// Waits until nobody listens: netd has ended. At once when it does not run.
-    pub async fn gone(&self) {
+    /// Waits until netd has exited. Returns immediately if it is not running.
+    pub async fn wait_for_exit(&self) {
         while let Ok(mut stream) = UnixStream::connect(&self.socket).await {
-            // It closes who says nothing for a while; one that has ended refuses the next connection.
+            // netd closes idle connections too, so reconnect to tell whether it has exited.
             let _ = stream.read(&mut [0]).await;
-            tokio::time::sleep(BREATH).await;
+            tokio::time::sleep(RECONNECT_DELAY).await;
         }
     }
 
-    async fn ask(&self, request: Request) -> Result<Response, ClientError> {
-        let talk = async {
+    async fn request(&self, request: Request) -> Result<Response, ClientError> {
+        let exchange = async {
             let mut stream = UnixStream::connect(&self.socket)
                 .await
                 .map_err(|source| ClientError::NotRunning { socket: self.socket.clone(), source })?;
             wire::write(&mut stream, &request).await?;
-            let answer = wire::read(&mut BufReader::new(stream)).await?;
-            answer.ok_or_else(|| ClientError::Refused("it closed the connection".to_owned()))
+            let response = wire::read(&mut BufReader::new(stream)).await?;
+            response.ok_or_else(|| ClientError::Refused("it closed the connection".to_owned()))
         };
-        timeout(PATIENCE, talk).await.map_err(|_| ClientError::Timeout)?
+        timeout(REQUEST_TIMEOUT, exchange).await.map_err(|_| ClientError::Timeout)?
     }
 }
 

@@ -1,5 +1,5 @@
-//! What netd serves: the part of a desired state that DNS, ports, the mesh and the ingress need, including their keys.
-//! It replaces what was there (R60); nothing is merged.
+//! netd's configuration: the part of a desired state that DNS, ports, the mesh and the ingress need, including their
+//! keys. Each one replaces the previous one entirely (R60).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -21,11 +21,11 @@ const fn standard_dns_port() -> u16 {
 /// What netd serves.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Config {
-    /// What the addresses of all networks come from: addresses in it are never asked for elsewhere.
+    /// The address pool of all networks. Reverse lookups within it are never forwarded.
     pub range: Subnet,
     /// The networks of this host; those with `names` are served on their gateways.
     pub networks: Vec<Network>,
-    /// In which networks the owner of an address stands: one that stands in two sees the names of both.
+    /// The networks of the replica that has each address. A replica on two networks sees the names of both.
     pub members: BTreeMap<Ipv4Addr, Vec<NetworkId>>,
     /// Containers with DNS servers of their own. They get REFUSED for external names, so the engine asks those next.
     #[serde(default)]
@@ -33,9 +33,8 @@ pub struct Config {
     /// The tunnels to other hosts.
     #[serde(default)]
     pub mesh: Option<crate::mesh::Config>,
-    /// The names.
     pub dns: Dns,
-    /// Where they are served on each gateway.
+    /// The DNS port on each gateway.
     #[serde(default = "standard_dns_port")]
     pub dns_port: u16,
     /// The ports: routes of kind `tcp` and `udp`.
@@ -45,20 +44,18 @@ pub struct Config {
     pub ingress: Option<ingress::Config>,
 }
 
-/// A network that asks for names.
+/// A network whose containers may query DNS.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
-    /// Which.
     pub id: NetworkId,
-    /// Whose.
     pub project_id: ProjectId,
-    /// The project's name, as it stands in DNS.
+    /// Project name as used in DNS.
     pub project: String,
-    /// Who may ask.
+    /// The source addresses that may query.
     pub subnet: Subnet,
-    /// Where it is asked.
+    /// The address that the server listens on.
     pub gateway: Ipv4Addr,
-    /// Whether it is answered.
+    /// Whether DNS is served on this network.
     pub names: bool,
 }
 
@@ -78,9 +75,9 @@ impl Config {
         }
     }
 
-    /// The part of a state that netd serves. A network whose subnet cannot be read is left out: the firewall's table
-    /// names it and holds it closed. Ports without a number are left out too; there is nothing to listen on.
-    pub fn of(state: &DesiredState, range: Subnet) -> Self {
+    /// Extracts netd's part of a state. A network with an invalid subnet is skipped; the firewall reports and isolates
+    /// it. Routes without a port are skipped too.
+    pub fn from_state(state: &DesiredState, range: Subnet) -> Self {
         let networks = state.networks.iter().filter_map(|network| {
             Some(Network {
                 id: network.id.clone(),
@@ -108,17 +105,17 @@ impl Config {
             networks: networks.collect(),
             members,
             own_resolvers: with_dns.flat_map(|it| &it.networks).map(|it| it.ip).collect(),
-            mesh: crate::mesh::Config::of(state),
+            mesh: crate::mesh::Config::from_state(state),
             dns: Dns { service_addresses: service_addresses(state).cloned().collect(), ..state.dns.clone() },
             dns_port: DNS_PORT,
             routes: state.routes.iter().filter(served).cloned().collect(),
-            ingress: ingress::Config::of(state),
+            ingress: ingress::Config::from_state(state),
         }
     }
 
-    /// The same while what it replaces goes: nothing leads to those who leave any more, and they keep their names to the
-    /// end. A network in whose block another one stands now is not served twice.
-    pub fn while_leaving(mut self, before: &Self) -> Self {
+    /// Returns the transitional configuration while replicas from `before` are stopping: no traffic is routed to them,
+    /// but they can still resolve names. An old network that overlaps a new one is dropped.
+    pub fn with_departing(mut self, before: &Self) -> Self {
         let overlap = |a: &Network, b: &Network| a.subnet.contains(b.gateway) || b.subnet.contains(a.gateway);
         let free = |it: &&Network| !self.networks.iter().any(|own| own.id == it.id || overlap(own, it));
         let more: Vec<_> = before.networks.iter().filter(free).cloned().collect();
@@ -129,8 +126,8 @@ impl Config {
         self
     }
 
-    /// Whether an address still belongs to something that should exist: a replica, or the end of a route.
-    pub(crate) fn knows(&self, ip: IpAddr) -> bool {
+    /// Whether an address belongs to a desired replica or a route's upstream.
+    pub(crate) fn has_address(&self, ip: IpAddr) -> bool {
         let member = match ip {
             IpAddr::V4(ip) => self.members.contains_key(&ip),
             IpAddr::V6(_) => false,
@@ -139,7 +136,7 @@ impl Config {
     }
 }
 
-/// The transport of a route; none for routes that are not ports.
+/// Returns a route's transport protocol, or `None` if it is not a TCP or UDP route.
 pub(crate) fn protocol(kind: RouteKind) -> Option<Protocol> {
     match kind {
         RouteKind::Tcp => Some(Protocol::Tcp),

@@ -1,5 +1,5 @@
-//! netd's socket: made anew at start, for root and the user that netd runs as. One netd at a time: a lock beside the
-//! socket says whether another runs, as a socket file alone outlives its process.
+//! netd's control socket. It is recreated at startup and accepts only root and netd's own user. A lock file next to it
+//! ensures a single instance, because a socket file outlives its process.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io;
@@ -16,13 +16,13 @@ use tokio::time::timeout;
 
 use super::wire::{self, Request, Response};
 
-/// How long a peer may be silent within a request.
-const SILENT: Duration = Duration::from_secs(30);
+/// Read and write timeout for a control connection.
+const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A request and where its answer goes.
-pub(super) type Asked = (Request, oneshot::Sender<Response>);
+/// A request and its reply channel.
+pub(super) type PendingRequest = (Request, oneshot::Sender<Response>);
 
-/// The socket, held for as long as netd runs.
+/// The control socket and its lock, held while netd runs.
 #[derive(Debug)]
 pub(super) struct Control {
     listener: UnixListener,
@@ -30,10 +30,10 @@ pub(super) struct Control {
 }
 
 impl Control {
-    /// Takes the socket's place.
+    /// Takes the lock and binds the socket, replacing a stale socket file.
     ///
     /// # Errors
-    /// When another netd holds it, or the folder cannot be written.
+    /// Fails if another netd holds the lock or the directory is not writable.
     pub(super) fn bind(path: &Path) -> io::Result<Self> {
         let lock = path.with_extension("lock");
         let file = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(lock)?;
@@ -48,14 +48,14 @@ impl Control {
         Ok(Self { listener, _lock: lock })
     }
 
-    /// Takes in requests and hands them over, until it is dropped.
-    pub(super) async fn accept(&self, asked: &mpsc::Sender<Asked>) {
+    /// Accepts connections and forwards their requests until the future is dropped.
+    pub(super) async fn accept(&self, requests: &mpsc::Sender<PendingRequest>) {
         loop {
             match self.listener.accept().await {
                 Ok((stream, _)) if allowed(&stream) => {
-                    let asked = asked.clone();
+                    let requests = requests.clone();
                     tokio::spawn(async move {
-                        if let Err(error) = talk(stream, &asked).await {
+                        if let Err(error) = handle_connection(stream, &requests).await {
                             tracing::debug!("netd control connection failed: {error}");
                         }
                     });
@@ -70,27 +70,28 @@ impl Control {
     }
 }
 
-/// Root, and the user that we are.
+/// Whether the peer is root or the current user.
 fn allowed(stream: &UnixStream) -> bool {
     stream.peer_cred().is_ok_and(|peer| peer.uid() == 0 || peer.uid() == geteuid().as_raw())
 }
 
-async fn talk(stream: UnixStream, asked: &mpsc::Sender<Asked>) -> io::Result<()> {
+async fn handle_connection(stream: UnixStream, requests: &mpsc::Sender<PendingRequest>) -> io::Result<()> {
     let (read, mut write) = stream.into_split();
     let mut read = BufReader::new(read);
     loop {
-        let request = match timeout(SILENT, wire::read(&mut read)).await? {
+        let request = match timeout(IO_TIMEOUT, wire::read(&mut read)).await? {
             Ok(Some(request)) => request,
             Ok(None) => return Ok(()),
             Err(error) => {
-                let _ = timeout(SILENT, wire::write(&mut write, &Response::Error(error.to_string()))).await;
+                let _ =
+                    timeout(IO_TIMEOUT, wire::write(&mut write, &Response::Error(error.to_string()))).await;
                 return Err(error);
             }
         };
-        let (answer, answered) = oneshot::channel();
-        let gone = || io::Error::other("netd is shutting down");
-        asked.send((request, answer)).await.map_err(|_| gone())?;
-        let response = answered.await.map_err(|_| gone())?;
-        timeout(SILENT, wire::write(&mut write, &response)).await??;
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let shutting_down = || io::Error::other("netd is shutting down");
+        requests.send((request, reply_tx)).await.map_err(|_| shutting_down())?;
+        let response = reply_rx.await.map_err(|_| shutting_down())?;
+        timeout(IO_TIMEOUT, wire::write(&mut write, &response)).await??;
     }
 }

@@ -9,8 +9,8 @@ use ingress::{Config, Options, Proxy, Status};
 
 use super::item::ItemStatus;
 
-/// Time for open requests when the host stops being an ingress host.
-const DRAIN: Duration = Duration::from_secs(30);
+/// Drain timeout for open requests when the host stops being an ingress host.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Ingress {
     options: Options,
@@ -29,7 +29,7 @@ impl Ingress {
     pub(super) async fn set(&mut self, config: Option<&Config>) -> Vec<ItemStatus> {
         let Some(config) = config else {
             if let Some(proxy) = self.proxy.take() {
-                tokio::spawn(proxy.close(DRAIN).await);
+                tokio::spawn(proxy.close(DRAIN_TIMEOUT).await);
             }
             return Vec::new();
         };

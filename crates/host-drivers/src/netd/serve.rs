@@ -1,4 +1,4 @@
-//! The loop of netd: it owns the name server and the ports, and answers one request after the other.
+//! netd's main loop. Owns the DNS server and published ports, and handles control requests sequentially.
 
 use std::future::Future;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep_until;
 
 use super::config::Config;
-use super::control::{Asked, Control};
+use super::control::{Control, PendingRequest};
 use super::item::ItemStatus;
 use super::proxy::Ingress;
 use super::wire::{Request, Response, Status};
@@ -21,49 +21,48 @@ use crate::dns::{ResolverFiles, Server};
 use crate::forward::Ports;
 use crate::mesh::{self, Mesh};
 
-/// How often what could not listen is tried again.
-const TRY_AGAIN: Duration = Duration::from_secs(2);
-/// Descriptors when the limit cannot be read: that of every system.
-const DESCRIPTORS: u64 = 1024;
+/// Retry interval for listeners that failed to bind.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Fallback file descriptor limit if the real one cannot be read. Every system allows at least this many.
+const DEFAULT_FD_LIMIT: u64 = 1024;
 
-/// What netd needs to run.
+/// Options for running netd.
 #[derive(Debug)]
 pub struct Options {
-    /// Where it is asked.
+    /// Path of the control socket.
     pub socket: PathBuf,
-    /// What it serves at first, as from the agent's cache: names and ports work before the agent does (R41).
+    /// Initial configuration, typically from the agent's cache, so that DNS and ports work before the agent starts
+    /// (R41).
     pub config: Config,
     /// The host's key and address; without them there is no mesh.
     pub mesh: Option<mesh::Identity>,
     /// Overrides the configuration's DNS port. Tests let the kernel choose (0).
     pub dns_port: Option<u16>,
-    /// Where the host keeps its own name servers.
+    /// Files that list the host's upstream DNS servers.
     pub resolver: ResolverFiles,
-    /// How long connections may go on when it is told to end.
+    /// Drain timeout for open connections at shutdown.
     pub drain: Duration,
     /// File for the access log of the ingress proxy.
     pub access_log: Option<PathBuf>,
 }
 
-/// Why netd could not run.
+/// Errors that prevent netd from running.
 #[derive(Debug, thiserror::Error)]
 pub enum NetdError {
-    /// Its socket cannot be had.
+    /// The control socket cannot be bound.
     #[error("cannot listen on {}", path.display())]
     Socket {
-        /// Where.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// It cannot be told to end.
+    /// The signal handlers cannot be installed.
     #[error("cannot listen for signals")]
     Signals(#[source] io::Error),
 }
 
 impl Options {
-    /// The usual: the files of a usual host, and ten seconds to end.
+    /// Returns the default options: standard resolver files and a 10-second drain timeout.
     pub fn new(socket: impl Into<PathBuf>, config: Config) -> Self {
         Self {
             socket: socket.into(),
@@ -77,60 +76,60 @@ impl Options {
     }
 }
 
-/// Runs netd until SIGTERM or SIGINT: what a process of its own does. It takes as many descriptors as it may have.
+/// Runs netd as a standalone process until SIGTERM or SIGINT. Raises the file descriptor limit to its maximum.
 ///
 /// # Errors
-/// When its socket cannot be had. What it serves never ends it: an item that cannot listen is told and tried again.
+/// Fails if the control socket cannot be bound. Other bind failures are not fatal: they are reported and retried.
 pub async fn run(options: Options) -> Result<(), NetdError> {
     let mut terminate = signal(SignalKind::terminate()).map_err(NetdError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(NetdError::Signals)?;
-    let told = async move {
+    let shutdown = async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
     };
-    serve(options, told).await
+    serve(options, shutdown).await
 }
 
-/// Serves until `shutdown` is ready; then takes in nothing new, and gives what goes on some time to end.
+/// Serves until `shutdown` completes, then stops accepting and drains open connections.
 ///
 /// # Errors
-/// When its socket cannot be had.
+/// Fails if the control socket cannot be bound.
 pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Result<(), NetdError> {
     let control = Control::bind(&options.socket)
         .map_err(|source| NetdError::Socket { path: options.socket.clone(), source })?;
-    let (asked, mut requests) = mpsc::channel::<Asked>(16);
+    let (request_tx, mut requests) = mpsc::channel::<PendingRequest>(16);
     let mut netd = Netd {
-        begun: Instant::now(),
+        started_at: Instant::now(),
         mesh: Mesh::start(options.mesh),
         server: Server::new(&options.config, options.dns_port, options.resolver),
-        ports: Ports::new(descriptors()),
-        ingress: Ingress::new(options.access_log, descriptors()),
+        ports: Ports::new(raise_fd_limit()),
+        ingress: Ingress::new(options.access_log, raise_fd_limit()),
         config: options.config,
         items: Vec::new(),
     };
     netd.apply().await;
     let requests = async {
-        // A moment, not a time to wait: requests must not put it off.
+        // An absolute deadline, so that requests cannot postpone the retry.
         let mut due = tokio::time::Instant::now();
         loop {
             let failing = netd.items.iter().any(|item| item.error.is_some());
             tokio::select! {
                 Some((request, answer)) = requests.recv() => {
-                    // Whoever asked may be gone; what was asked is done.
-                    let _ = answer.send(netd.answer(request).await);
+                    // The request is applied even if the client has disconnected.
+                    let _ = answer.send(netd.handle_request(request).await);
                 }
                 () = sleep_until(due), if failing => {
                     netd.apply().await;
-                    due = tokio::time::Instant::now() + TRY_AGAIN;
+                    due = tokio::time::Instant::now() + RETRY_INTERVAL;
                 }
             }
         }
     };
     tokio::select! {
         () = requests => {}
-        () = control.accept(&asked) => {}
+        () = control.accept(&request_tx) => {}
         () = shutdown => {}
     }
     let Netd { server, ports, ingress, .. } = netd;
@@ -141,7 +140,7 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
 }
 
 struct Netd {
-    begun: Instant,
+    started_at: Instant,
     mesh: Mesh,
     server: Server,
     ports: Ports,
@@ -151,7 +150,7 @@ struct Netd {
 }
 
 impl Netd {
-    async fn answer(&mut self, request: Request) -> Response {
+    async fn handle_request(&mut self, request: Request) -> Response {
         match request {
             Request::Set(config) => {
                 self.config = *config;
@@ -161,7 +160,7 @@ impl Netd {
             Request::Status => Response::Status(Box::new(Status {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 pid: process::id(),
-                up_s: self.begun.elapsed().as_secs(),
+                up_s: self.started_at.elapsed().as_secs(),
                 items: self.items.clone(),
                 mesh: Some(self.mesh.status()),
                 dns: self.server.counters(),
@@ -173,7 +172,7 @@ impl Netd {
         }
     }
 
-    /// Serves the configuration. Ingress comes before DNS (STATE-2).
+    /// Applies the configuration. Ingress comes before DNS (STATE-2).
     async fn apply(&mut self) {
         let mut items = Vec::new();
         for port in self.ports.set(&self.config).await {
@@ -195,12 +194,12 @@ impl Netd {
     }
 }
 
-/// As many descriptors as this process may have: the limit is raised as far as it goes.
-fn descriptors() -> usize {
+/// Raises the file descriptor limit to the hard limit and returns the effective limit.
+fn raise_fd_limit() -> usize {
     let limit = match getrlimit(Resource::RLIMIT_NOFILE) {
         Ok((soft, hard)) if soft < hard && setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok() => hard,
         Ok((soft, _)) => soft,
-        Err(_) => DESCRIPTORS,
+        Err(_) => DEFAULT_FD_LIMIT,
     };
     usize::try_from(limit).unwrap_or(usize::MAX)
 }

@@ -1,5 +1,5 @@
-//! What agent and netd say to each other: one JSON text a line, of bounded length, one answer to each request. The two
-//! may be of different versions; fields are only ever added.
+//! Wire protocol between the agent and netd: length-limited JSON lines, one response per request. The two may run
+//! different versions, so fields are only ever added.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,58 +13,56 @@ use super::item::ItemStatus;
 use crate::dns::DnsCounters;
 use crate::forward::PortCounters;
 
-/// Longest line in bytes: as long as the longest message of the host agent protocol, that a configuration comes from.
+/// Maximum line length in bytes. Matches the maximum message size of the host agent protocol, which delivers the
+/// configuration.
 pub(super) const MAX_LINE: u64 = 16 * 1024 * 1024;
 
-/// What the agent asks.
+/// A request from the agent.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Request {
-    /// To serve this from now on.
+    /// Replaces the configuration.
     Set(Box<Config>),
-    /// How things stand.
+    /// Queries netd's status.
     Status,
 }
 
-/// What netd answers.
+/// A response from netd.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Response {
-    /// How each item stands after `set`.
+    /// Status of each item after `set`.
     Results(Vec<ItemStatus>),
-    /// How things stand.
     Status(Box<Status>),
-    /// The request was not understood.
+    /// The request was invalid.
     Error(String),
 }
 
-/// How netd stands.
+/// netd's status.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
-    /// Its version.
     pub version: String,
-    /// Its process.
     pub pid: u32,
-    /// How long it has been running, in seconds.
+    /// Uptime in seconds.
     pub up_s: u64,
-    /// Each gateway and port.
+    /// Status of each gateway and port.
     pub items: Vec<ItemStatus>,
     /// Mesh health; absent from a netd that predates the mesh.
     pub mesh: Option<host_proto::mesh::MeshStatus>,
-    /// What was asked and answered.
+    /// DNS query and response counters.
     pub dns: DnsCounters,
     /// Whether it serves stable addresses and listens on the configured DNS port. An older netd listens on port 53.
     pub service_addresses: bool,
     /// Whether its proxy enforces access rules.
     pub access_rules: bool,
-    /// What each port carried, by its name.
+    /// Traffic counters by port name.
     pub ports: BTreeMap<String, PortCounters>,
     /// Backends and counters of the ingress proxy.
     pub ingress: ingress::Status,
 }
 
-/// Reads one line; none when the peer has said all.
+/// Reads one message. Returns `None` at EOF.
 pub(super) async fn read<T: DeserializeOwned>(
     from: &mut (impl AsyncBufRead + Unpin),
 ) -> io::Result<Option<T>> {
@@ -74,8 +72,8 @@ pub(super) async fn read<T: DeserializeOwned>(
         return Ok(None);
     }
     if line.pop() != Some(b'\n') {
-        let what = format!("a line is unterminated or exceeds {MAX_LINE} bytes");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+        let message = format!("a line is unterminated or exceeds {MAX_LINE} bytes");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     serde_json::from_slice(&line).map(Some).map_err(io::Error::from)
 }

@@ -1,5 +1,5 @@
-//! Whether the engine's own chains are there. They vanish when somebody flushes or reloads all rules (docker/for-linux
-//! #1472), and the engine does not notice.
+//! Detects whether Docker's own firewall chains exist. A ruleset flush or reload removes them without the engine
+//! noticing (docker/for-linux #1472).
 
 use reconcile::firewall::BRIDGE_PREFIX;
 use serde::Deserialize;
@@ -16,34 +16,33 @@ pub fn docker_uses_nftables() -> bool {
     generation::has_table(TABLE)
 }
 
-/// How the engine's rules stand.
+/// State of Docker's firewall rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DockerFirewall {
-    /// Its chains are there.
+    /// The chains exist.
     Present(Backend),
-    /// They were there and are gone: to be reported as `docker_firewall_missing`. A restart of the engine brings them
-    /// back.
+    /// The chains existed and have disappeared. Reported as `docker_firewall_missing`. An engine restart restores them.
     Missing,
-    /// They have not been seen: the engine does not run, does not write rules (`--iptables=false`), or lost them
-    /// before this process began.
+    /// The chains were never observed: the engine is not running, writes no rules (`--iptables=false`), or lost them
+    /// before this process started.
     NotSeen,
 }
 
-/// How the engine writes its rules.
+/// Docker's firewall backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Backend {
-    /// By iptables over nftables.
+    /// iptables on top of nftables.
     IptablesNft,
-    /// By the iptables of old kernels.
+    /// Legacy iptables.
     IptablesLegacy,
-    /// By nftables directly (engines from 29 on can).
+    /// Native nftables (Docker 29 and later).
     Nftables,
 }
 
-/// What was seen last, and at which number of the kernel's.
+/// The last results, each with the ruleset generation at which it was observed.
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    seen: bool,
+    was_present: bool,
     last: Option<(u32, DockerFirewall)>,
     closed: Option<(u32, Vec<String>)>,
 }
@@ -66,33 +65,33 @@ struct Chain {
 
 impl Cache {
     pub(super) async fn closed_bridges(&mut self, program: &Program) -> Result<Vec<String>, NftError> {
-        let Some(now) = generation::now().ok().filter(|_| docker_uses_nftables()) else {
+        let Some(current) = generation::current().ok().filter(|_| docker_uses_nftables()) else {
             return Ok(Vec::new());
         };
-        if let Some((_, closed)) = self.closed.as_ref().filter(|(then, _)| *then == now) {
+        if let Some((_, closed)) = self.closed.as_ref().filter(|(cached, _)| *cached == current) {
             return Ok(closed.clone());
         }
-        let closed = closed_in(&program.list(TABLE).await?.unwrap_or_default());
-        self.closed = Some((now, closed.clone()));
+        let closed = parse_closed_bridges(&program.list(TABLE).await?.unwrap_or_default());
+        self.closed = Some((current, closed.clone()));
         Ok(closed)
     }
 
-    pub(super) async fn look(&mut self, program: &Program) -> Result<DockerFirewall, NftError> {
-        let generation = generation::now().ok();
-        if let (Some(now), Some((then, state))) = (generation, self.last)
-            && now == then
+    pub(super) async fn check(&mut self, program: &Program) -> Result<DockerFirewall, NftError> {
+        let generation = generation::current().ok();
+        if let (Some(current), Some((cached, state))) = (generation, self.last)
+            && current == cached
         {
             return Ok(state);
         }
         let state = match find(program).await? {
             Some(backend) => DockerFirewall::Present(backend),
-            None if self.seen => DockerFirewall::Missing,
+            None if self.was_present => DockerFirewall::Missing,
             None => DockerFirewall::NotSeen,
         };
-        self.seen |= matches!(state, DockerFirewall::Present(_));
-        // Rules of the old kind do not raise the kernel's number: only what does not depend on them is kept.
-        let kept = matches!(state, DockerFirewall::Present(Backend::IptablesNft | Backend::Nftables));
-        self.last = generation.filter(|_| kept).map(|generation| (generation, state));
+        self.was_present |= matches!(state, DockerFirewall::Present(_));
+        // Legacy rules do not advance the generation, so only results that do not depend on them are cached.
+        let cacheable = matches!(state, DockerFirewall::Present(Backend::IptablesNft | Backend::Nftables));
+        self.last = generation.filter(|_| cacheable).map(|generation| (generation, state));
         Ok(state)
     }
 }
@@ -103,24 +102,24 @@ async fn find(program: &Program) -> Result<Option<Backend>, NftError> {
         return Ok(Some(Backend::Nftables));
     }
     let listing = program.list_json(&["chains", "ip"]).await?;
-    if let Some(backend) = backend_in(&listing) {
+    if let Some(backend) = detect_backend(&listing) {
         return Ok(Some(backend));
     }
     if !super::iptables::has_legacy_filter() {
         return Ok(None);
     }
     let listed = Command::new("iptables-legacy").args(["-w", "2", "-n", "-L", "DOCKER"]).output().await;
-    let there = listed.is_ok_and(|output| output.status.success());
-    Ok(there.then_some(Backend::IptablesLegacy))
+    let exists = listed.is_ok_and(|output| output.status.success());
+    Ok(exists.then_some(Backend::IptablesLegacy))
 }
 
-fn closed_in(listing: &str) -> Vec<String> {
+fn parse_closed_bridges(listing: &str) -> Vec<String> {
     let chains = listing.split("chain ").filter_map(|it| it.strip_prefix("filter-forward-in__"));
     let closed = chains.filter(|it| it.starts_with(BRIDGE_PREFIX) && it.contains(" drop"));
     closed.filter_map(|it| it.split_whitespace().next()).map(str::to_owned).collect()
 }
 
-fn backend_in(listing: &[u8]) -> Option<Backend> {
+fn detect_backend(listing: &[u8]) -> Option<Backend> {
     let listing: Listing = serde_json::from_slice(listing).ok()?;
     listing.nftables.into_iter().filter_map(|object| object.chain).find_map(|chain| {
         match (chain.table.as_str(), chain.name.as_str()) {
@@ -136,16 +135,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_engines_chains_are_known_by_name() {
-        let of = |table: &str, name: &str| {
+    fn backend_is_detected_from_chain_names() {
+        let detect = |table: &str, name: &str| {
             let chain = serde_json::json!({"family": "ip", "table": table, "name": name, "handle": 1});
             let listing = serde_json::json!({"nftables": [{"metainfo": {"version": "1"}}, {"chain": chain}]});
-            backend_in(listing.to_string().as_bytes())
+            detect_backend(listing.to_string().as_bytes())
         };
-        assert_eq!(of("filter", "DOCKER-USER"), Some(Backend::IptablesNft));
-        assert_eq!(of("docker-bridges", "filter-forward"), Some(Backend::Nftables));
-        assert_eq!(of("filter", "FORWARD"), None);
-        assert_eq!(of("nat", "DOCKER"), None);
-        assert_eq!(backend_in(b"{"), None);
+        assert_eq!(detect("filter", "DOCKER-USER"), Some(Backend::IptablesNft));
+        assert_eq!(detect("docker-bridges", "filter-forward"), Some(Backend::Nftables));
+        assert_eq!(detect("filter", "FORWARD"), None);
+        assert_eq!(detect("nat", "DOCKER"), None);
+        assert_eq!(detect_backend(b"{"), None);
     }
 }

@@ -53,7 +53,7 @@ impl Iptables {
     /// When iptables is installed and fails.
     pub async fn ensure(&mut self) -> Result<(), NftError> {
         // Legacy rules do not advance the generation.
-        let generation = generation::now().ok().filter(|_| !has_legacy_filter());
+        let generation = generation::current().ok().filter(|_| !has_legacy_filter());
         if generation.is_some() && generation == self.checked {
             return Ok(());
         }
@@ -70,7 +70,8 @@ impl Iptables {
                 intact |= rules(&nat, "POSTROUTING").any(|rule| rule.contains("! -o mst"));
             }
         }
-        (self.checked, self.docker_intact) = (generation, intact);
+        self.checked = generation;
+        self.docker_intact = intact;
         Ok(())
     }
 
@@ -79,10 +80,10 @@ impl Iptables {
         self.docker_intact
     }
 
-    /// Removes the rules, for a host that leaves.
+    /// Removes the rules when the host leaves.
     ///
     /// # Errors
-    /// When iptables is installed and fails.
+    /// Fails if iptables is installed and returns an error.
     pub async fn remove() -> Result<(), NftError> {
         for program in programs() {
             if let Some(filter) = list(program, "filter").await? {

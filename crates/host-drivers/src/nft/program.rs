@@ -1,4 +1,4 @@
-//! Running nft: input on its standard input, its own words as the error.
+//! Runs `nft` with input on stdin and returns its stderr as the error.
 
 use std::io;
 use std::process::{Output, Stdio};
@@ -7,36 +7,34 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-/// Longest that a run may take. Replacing a table takes some 20 ms; a kernel that hangs must not hang the host's agent.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// What is kept of an error's text, in bytes: nft repeats whole lines of its input.
-const MAX_ERROR: usize = 2_000;
+/// Timeout for one run. Replacing a table takes about 20 ms; a hung kernel must not hang the host agent.
+const RUN_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum length of an error message in bytes. nft echoes whole input lines.
+const MAX_ERROR_BYTES: usize = 2_000;
 
-/// The command that is nft.
+/// The command line that invokes nft.
 #[derive(Debug, Clone)]
 pub struct Program {
     command: Vec<String>,
 }
 
-/// Why the rules could not be read or written.
+/// Errors from reading or writing rules.
 #[derive(Debug, thiserror::Error)]
 pub enum NftError {
     /// The program cannot be started.
     #[error("cannot run {program} (is the package nftables installed?)")]
     Start {
-        /// Which.
         program: String,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// It ran and refused; nothing was changed.
+    /// nft exited with an error; nothing was changed.
     #[error("nft failed: {0}")]
-    Refused(String),
-    /// It did not end in time and was stopped.
-    #[error("nft timed out after {} seconds", PATIENCE.as_secs())]
+    Failed(String),
+    /// nft timed out and was killed.
+    #[error("nft timed out after {} seconds", RUN_TIMEOUT.as_secs())]
     Timeout,
-    /// The way to or from it broke.
+    /// I/O with the process failed.
     #[error("cannot communicate with nft")]
     Io(#[source] io::Error),
 }
@@ -48,12 +46,12 @@ impl Default for Program {
 }
 
 impl Program {
-    /// nft by another path, or within another command such as `ip netns exec NAME nft`.
+    /// Uses a custom path to nft, or a wrapper such as `ip netns exec NAME nft`.
     pub fn new<S: Into<String>>(command: impl IntoIterator<Item = S>) -> Self {
         Self { command: command.into_iter().map(Into::into).collect() }
     }
 
-    /// Gives a batch to nft: all of it or nothing.
+    /// Applies a batch atomically.
     pub(super) async fn apply(&self, batch: &str) -> Result<(), NftError> {
         self.output(&["-f", "-"], batch).await.map(drop)
     }
@@ -64,11 +62,11 @@ impl Program {
         if output.status.success() {
             Ok(String::from_utf8_lossy(&output.stdout).into_owned())
         } else {
-            Err(refusal(&output))
+            Err(exit_error(&output))
         }
     }
 
-    /// How nft prints a table, without counters and handles; none when there is no such table.
+    /// Lists a table without counters and handles. Returns `None` if it does not exist.
     pub(super) async fn list(&self, table: &str) -> Result<Option<String>, NftError> {
         let mut arguments = vec!["-n", "-s", "list", "table"];
         arguments.extend(table.split(' '));
@@ -76,16 +74,16 @@ impl Program {
         if output.status.success() {
             return Ok(Some(String::from_utf8_lossy(&output.stdout).into_owned()));
         }
-        let refused = refusal(&output);
-        if refused.to_string().contains("No such file or directory") { Ok(None) } else { Err(refused) }
+        let error = exit_error(&output);
+        if error.to_string().contains("No such file or directory") { Ok(None) } else { Err(error) }
     }
 
-    /// What nft answers to a list command, as JSON.
-    pub(super) async fn list_json(&self, what: &[&str]) -> Result<Vec<u8>, NftError> {
+    /// Returns the output of a list command as JSON.
+    pub(super) async fn list_json(&self, objects: &[&str]) -> Result<Vec<u8>, NftError> {
         let mut arguments = vec!["-j", "list"];
-        arguments.extend(what);
+        arguments.extend(objects);
         let output = self.run(&arguments, "").await?;
-        if output.status.success() { Ok(output.stdout) } else { Err(refusal(&output)) }
+        if output.status.success() { Ok(output.stdout) } else { Err(exit_error(&output)) }
     }
 
     async fn run(&self, arguments: &[&str], input: &str) -> Result<Output, NftError> {
@@ -103,9 +101,9 @@ impl Program {
             .spawn()
             .map_err(|source| NftError::Start { program: program.clone(), source })?;
         let stdin = child.stdin.take();
-        let talk = async {
-            // Written beside the reading: neither side waits for the other with full pipes. When nft ends before it
-            // has read all, its own words say why.
+        let communicate = async {
+            // Write and read concurrently to avoid a deadlock on full pipes. If nft exits before reading all input, its
+            // stderr has the reason.
             let write = async {
                 if let Some(mut stdin) = stdin {
                     let _ = stdin.write_all(input.as_bytes()).await;
@@ -114,18 +112,20 @@ impl Program {
             let ((), output) = tokio::join!(write, child.wait_with_output());
             output
         };
-        match tokio::time::timeout(PATIENCE, talk).await {
+        match tokio::time::timeout(RUN_TIMEOUT, communicate).await {
             Ok(output) => output.map_err(NftError::Io),
             Err(_) => Err(NftError::Timeout),
         }
     }
 }
 
-fn refusal(output: &Output) -> NftError {
-    let said = String::from_utf8_lossy(&output.stderr);
-    let said = said.trim();
-    if said.is_empty() {
-        return NftError::Refused(output.status.to_string());
+fn exit_error(output: &Output) -> NftError {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let stderr = stderr.trim();
+    if stderr.is_empty() {
+        return NftError::Failed(output.status.to_string());
     }
-    NftError::Refused(said.char_indices().take_while(|(at, _)| *at < MAX_ERROR).map(|(_, c)| c).collect())
+    NftError::Failed(
+        stderr.char_indices().take_while(|(at, _)| *at < MAX_ERROR_BYTES).map(|(_, c)| c).collect(),
+    )
 }

@@ -46,7 +46,7 @@ struct Merge {
     root: Dir,
     state: Dir,
     manifest: Manifest,
-    kept: BTreeSet<PathBuf>,
+    conflicts: BTreeSet<PathBuf>,
     changed: bool,
 }
 
@@ -64,7 +64,7 @@ pub(super) fn sync(
         Err(error) if error.kind() == ErrorKind::NotFound => Manifest::default(),
         file => serde_json::from_reader(io::BufReader::new(file?))?,
     };
-    let mut merge = Merge { root, state, manifest, kept: BTreeSet::new(), changed: false };
+    let mut merge = Merge { root, state, manifest, conflicts: BTreeSet::new(), changed: false };
     let blobs: BTreeSet<&str> = uploads.iter().flat_map(|it| &it.chunks).map(String::as_str).collect();
     blobs.iter().try_for_each(|blob| merge.download(blob, fetch))?;
     let applied = uploads.iter().try_for_each(|upload| {
@@ -79,7 +79,7 @@ pub(super) fn sync(
             fs::remove_file(entry.path())?;
         }
     }
-    Ok(merge.kept.iter().map(|it| it.display().to_string()).collect())
+    Ok(merge.conflicts.iter().map(|it| it.display().to_string()).collect())
 }
 
 impl Merge {
@@ -160,13 +160,13 @@ impl Merge {
             let mounted = upload.writable && path == base;
             match self.install(&path, &mut entry, mounted, database) {
                 Err(error) if error.kind() == ErrorKind::NotADirectory => {
-                    self.kept.insert(path.clone());
+                    self.conflicts.insert(path.clone());
                 }
                 other => other?,
             }
             present.insert(path);
         }
-        // A missing or empty directory stands for storage, not for deleting what was uploaded before.
+        // A missing or empty directory only declares storage. It does not delete earlier uploads.
         if present.len() > 1 {
             // Another mount can be an empty directory inside this one.
             present.extend(
@@ -220,7 +220,7 @@ impl Merge {
             return Ok(());
         }
         if database.is_some() || self.is_live_journal(path)? {
-            self.kept.insert(database.map_or(path, PathBuf::as_path).to_owned());
+            self.conflicts.insert(database.map_or(path, PathBuf::as_path).to_owned());
             return Ok(());
         }
         let (_parent, target) = self.root.locate(path, true)?;
@@ -232,7 +232,7 @@ impl Merge {
         }
         let written = actual.is_some_and(|it| it != new.content && Some(&it) != old.map(|old| &old.content));
         if written || has_live_journal(&target) {
-            self.kept.insert(path.to_owned());
+            self.conflicts.insert(path.to_owned());
             return Ok(());
         }
         // A renamed file would leave that container writing to a deleted one. A running program must not change, though.
@@ -259,7 +259,7 @@ impl Merge {
         };
         let Ok((_parent, entry)) = self.root.locate(database, false) else { return Ok(false) };
         let installed = self.manifest.files.get(database).map(|it| &it.content);
-        Ok(self.kept.contains(database)
+        Ok(self.conflicts.contains(database)
             || content(&entry)?.is_some_and(|it| is_sha256(&it) && Some(&it) != installed))
     }
 
@@ -280,21 +280,21 @@ impl Merge {
 
     /// Removes what an earlier upload installed below `base` and this one lacks.
     fn prune(&mut self, base: &Path, present: &BTreeSet<PathBuf>) -> io::Result<()> {
-        let gone = self.manifest.files.keys().filter(|it| it.starts_with(base) && !present.contains(*it));
-        for path in gone.cloned().collect::<Vec<_>>() {
+        let removed = self.manifest.files.keys().filter(|it| it.starts_with(base) && !present.contains(*it));
+        for path in removed.cloned().collect::<Vec<_>>() {
             if !path.ancestors().any(|it| self.is_database(it)) {
                 self.remove_if_unchanged(&path)?;
             }
         }
-        let gone: Vec<_> = self
+        let removed: Vec<_> = self
             .manifest
             .directories
             .extract_if(.., |it, _| it.starts_with(base) && !present.contains(it))
             .collect();
         for (path, _) in
-            gone.iter().rev().filter(|(path, _)| !path.ancestors().any(|it| self.is_database(it)))
+            removed.iter().rev().filter(|(path, _)| !path.ancestors().any(|it| self.is_database(it)))
         {
-            // Only an empty one goes.
+            // Removes only empty directories.
             let _ = self.root.locate(path, false).and_then(|(_parent, entry)| fs::remove_dir(entry));
         }
         Ok(())

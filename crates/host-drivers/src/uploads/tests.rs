@@ -74,8 +74,8 @@ fn a_redeploy_updates_and_removes_only_what_no_container_wrote() {
     volume.sync(&first);
     assert_eq!(volume.path("a").metadata().unwrap().mode() & 0o7777, 0o644);
     ["b", "d", "e", "f"].into_iter().for_each(|name| volume.write(name, "mine"));
-    let kept = volume.sync(&[("/", ""), ("/a", "2"), ("/b", "2"), ("/e", "2")]);
-    assert_eq!(kept, ["project/app/b", "project/app/e"]);
+    let conflicts = volume.sync(&[("/", ""), ("/a", "2"), ("/b", "2"), ("/e", "2")]);
+    assert_eq!(conflicts, ["project/app/b", "project/app/e"]);
     let all = || ["a", "b", "c", "d", "e", "f"].map(|name| volume.read(name).unwrap_or_default());
     assert_eq!(all(), ["2", "mine", "", "mine", "mine", "mine"]);
     volume.sync(&first);
@@ -92,7 +92,7 @@ fn a_missing_or_empty_directory_deletes_nothing() {
 }
 
 #[test]
-fn a_removed_directory_goes_unless_a_container_wrote_to_it() {
+fn removed_directory_is_deleted_unless_a_container_wrote_to_it() {
     let volume = Volume::new();
     volume.sync(&[("/", ""), ("/a/", ""), ("/a/x", "1"), ("/b/", "")]);
     volume.write("b/x", "mine");
@@ -104,9 +104,9 @@ fn a_removed_directory_goes_unless_a_container_wrote_to_it() {
 fn a_database_directory_is_seeded_once() {
     let volume = Volume::new();
     volume.sync(&[("/", ""), ("/pg/", ""), ("/pg/PG_VERSION", "15"), ("/pg/a", "1"), ("/pg/b", "1")]);
-    let kept =
+    let conflicts =
         volume.sync(&[("/", ""), ("/pg/", ""), ("/pg/PG_VERSION", "15"), ("/pg/a", "2"), ("/pg/c", "2")]);
-    assert_eq!(kept, ["project/app/pg"]);
+    assert_eq!(conflicts, ["project/app/pg"]);
     assert_eq!(["pg/a", "pg/b", "pg/c"].map(|name| volume.read(name).unwrap_or_default()), ["1", "1", ""]);
 }
 

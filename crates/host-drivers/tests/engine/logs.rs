@@ -1,4 +1,4 @@
-//! What containers print, read and followed.
+//! Reading and following container logs.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use host_proto::message::{Direction, LogLine, LogStream, LogsQuery};
 use serde_json::json;
 use testkit::until_async;
 
-use crate::world::World;
+use crate::world::TestHost;
 
 pub(crate) fn query(limit: u32) -> LogsQuery {
     LogsQuery {
@@ -23,18 +23,18 @@ pub(crate) fn query(limit: u32) -> LogsQuery {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn req_3_lines_are_read_by_number_time_stream_and_text() {
-    let mut world = World::new(31).await;
+async fn req_3_logs_are_filtered_by_limit_time_stream_and_text() {
+    let mut host = TestHost::new(31).await;
     let script = "for i in $(seq 1 30); do echo out $i; done; echo oops >&2; printf '\\377\\376\\n'; \
                   head -c 40000 /dev/zero | tr '\\0' x; echo; echo last; exec sleep 1000";
-    world.add_replica(1, script, json!({}));
-    world.settle().await;
-    let container = world.wait_for(1, |one| one.is_active()).await;
-    let engine = world.hands.engine.clone();
+    host.add_replica(1, script, json!({}));
+    host.settle().await;
+    let container = host.wait_for(1, |it| it.is_active()).await;
+    let engine = host.drivers.engine.clone();
     let read = async |query: LogsQuery| -> Vec<LogLine> {
         engine.read_logs(&container.replica_id, &container.id, &query).await.unwrap().lines
     };
-    // Two streams are two pipes: nobody says which comes first.
+    // stdout and stderr are separate pipes, so their order is undefined.
     let errors_only = || LogsQuery { streams: vec![LogStream::Err], ..query(10) };
     let printed = async || {
         let lines = read(LogsQuery { streams: vec![LogStream::Out], ..query(1) }).await;
@@ -63,17 +63,17 @@ async fn req_3_lines_are_read_by_number_time_stream_and_text() {
         all.iter().filter(|line| line.text.as_ref().is_some_and(|text| text.starts_with("xx"))).collect();
     assert_eq!(long.iter().map(|line| line.text.as_ref().unwrap().len()).sum::<usize>(), 40_000);
     assert_eq!(long.iter().map(|line| line.partial).collect::<Vec<_>>(), [true, true, false]);
-    world.tear_down().await;
+    host.tear_down().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn req_3_a_followed_log_goes_on_over_restarts_without_doubles_and_ends_with_its_container() {
-    let mut world = World::new(32).await;
-    world.add_replica(1, "echo begin; sleep 1; echo end", json!({}));
-    world.settle().await;
-    let container = world.wait_for(1, |_| true).await;
+async fn req_3_log_follow_survives_restarts_without_duplicates_and_ends_with_container() {
+    let mut host = TestHost::new(32).await;
+    host.add_replica(1, "echo begin; sleep 1; echo end", json!({}));
+    host.settle().await;
+    let container = host.wait_for(1, |_| true).await;
     let mut follower = Follower::new(
-        world.hands.engine.clone(),
+        host.drivers.engine.clone(),
         container.replica_id.clone(),
         container.id.clone(),
         (100, None),
@@ -83,7 +83,7 @@ async fn req_3_a_followed_log_goes_on_over_restarts_without_doubles_and_ends_wit
     while lines.len() < 6 {
         match tokio::time::timeout(Duration::from_secs(30), follower.next()).await.expect("a line") {
             Followed::Line(line) => lines.push((line.ts_us, line.text.unwrap())),
-            Followed::Gone => panic!("ended early: {lines:?}"),
+            Followed::Removed => panic!("ended early: {lines:?}"),
         }
     }
     let texts: Vec<&str> = lines.iter().map(|line| line.1.as_str()).collect();
@@ -91,7 +91,7 @@ async fn req_3_a_followed_log_goes_on_over_restarts_without_doubles_and_ends_wit
     let mut times: Vec<u64> = lines.iter().map(|line| line.0).collect();
     times.dedup();
     assert_eq!(times.len(), 6);
-    world.tear_down().await;
-    let ended = async { while follower.next().await != Followed::Gone {} };
+    host.tear_down().await;
+    let ended = async { while follower.next().await != Followed::Removed {} };
     tokio::time::timeout(Duration::from_secs(30), ended).await.expect("an end");
 }

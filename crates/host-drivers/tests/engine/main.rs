@@ -1,5 +1,5 @@
-//! The drivers against a real engine, found by `MUSTER_TEST_DOCKER` (path of its socket), which holds the image `bb:1`
-//! (busybox). They are run on a host of the lab with each engine: tests/lab/test_drivers.py.
+//! Driver tests against a real Docker engine. `MUSTER_TEST_DOCKER` is the path of its socket, and it must have the
+//! image `bb:1` (busybox). tests/lab/test_drivers.py runs them on a lab host for each engine.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 mod life;

@@ -1,4 +1,4 @@
-//! A host of a test's own on a shared engine: its host id keeps it apart from the others.
+//! A per-test host on a shared engine, isolated by its host ID.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -6,25 +6,25 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use host_drivers::docker::{Engine, EngineOptions, FilePlaces, Look, Observer};
+use host_drivers::docker::{Engine, EngineOptions, FileDirs, ObserveRequest, Observer};
 use host_drivers::files::Files;
-use host_drivers::hands::Hands;
+use host_drivers::hands::Drivers;
 use host_proto::desired::{File, ReplicaSpec};
 use host_proto::id::HostId;
 use host_proto::{DesiredState, Moment, Secret};
-use reconcile::{Actual, Allowed, Container, Memory, Phase, Plan, Run, plan};
+use reconcile::{Actual, Allowed, Container, Phase, Plan, RetryState, Run, plan};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use testkit::found;
+use testkit::until_some;
 
-pub(crate) struct World {
-    pub(crate) hands: Hands,
+pub(crate) struct TestHost {
+    pub(crate) drivers: Drivers,
     pub(crate) observer: Observer,
     pub(crate) desired: DesiredState,
-    pub(crate) memory: Memory,
+    pub(crate) memory: RetryState,
     pub(crate) actual: Actual,
     tag: String,
-    third: u8,
+    third_octet: u8,
     _root: tempfile::TempDir,
 }
 
@@ -35,13 +35,13 @@ fn socket() -> PathBuf {
         .into()
 }
 
-impl World {
-    /// A host with one network. `third` is the third part of its addresses: another one for each test.
-    pub(crate) async fn new(third: u8) -> Self {
+impl TestHost {
+    /// Creates a host with one network. `third_octet` selects its subnet and must be unique per test.
+    pub(crate) async fn new(third_octet: u8) -> Self {
         let socket = socket();
         let root = tempfile::tempdir_in("/dev/shm").unwrap();
-        let files = FilePlaces { files: root.path().join("files"), secrets: root.path().join("secrets") };
-        let tag = format!("{}x{third}", std::process::id());
+        let files = FileDirs { files: root.path().join("files"), secrets: root.path().join("secrets") };
+        let tag = format!("{}x{third_octet}", std::process::id());
         let host: HostId = format!("hst_{tag}").parse().unwrap();
         let options = EngineOptions {
             socket,
@@ -52,26 +52,34 @@ impl World {
             program: None,
         };
         let engine = Arc::new(Engine::connect(options).await.unwrap());
-        let hands =
-            Hands { engine: Arc::clone(&engine), files: Files::new(files), uploads: Default::default() };
+        let drivers =
+            Drivers { engine: Arc::clone(&engine), files: Files::new(files), uploads: Default::default() };
         let mut desired = DesiredState::empty("epoch", 1);
         desired.dns.domain = "internal".to_owned();
         desired.removals =
             serde_json::from_value(json!({"replicas": 9, "networks": 9, "volumes": 9})).unwrap();
         let actual = Actual::empty();
         let observer = Observer::new(engine);
-        let mut world =
-            Self { hands, observer, desired, memory: Memory::new(1), actual, tag, third, _root: root };
-        world.add_network("1", third);
-        world
+        let mut test_host = Self {
+            drivers,
+            observer,
+            desired,
+            memory: RetryState::new(1),
+            actual,
+            tag,
+            third_octet,
+            _root: root,
+        };
+        test_host.add_network("1", third_octet);
+        test_host
     }
 
-    pub(crate) fn add_network(&mut self, number: &str, third: u8) {
+    pub(crate) fn add_network(&mut self, number: &str, third_octet: u8) {
         let tag = &self.tag;
         let network = json!({
             "id": format!("net_{tag}x{number}"), "name": format!("muster-t-{tag}-{number}"),
-            "bridge": format!("mst{third}n{number}"), "project_id": "prj_1", "project": "shop",
-            "subnet": format!("10.253.{third}.0/24"), "gateway": format!("10.253.{third}.1"), "mtu": 1400,
+            "bridge": format!("mst{third_octet}n{number}"), "project_id": "prj_1", "project": "shop",
+            "subnet": format!("10.253.{third_octet}.0/24"), "gateway": format!("10.253.{third_octet}.1"), "mtu": 1400,
         });
         self.desired.networks.push(serde_json::from_value(network).unwrap());
     }
@@ -95,17 +103,17 @@ impl World {
         id
     }
 
-    /// A replica that runs a script; `more` overrides what it is made of.
-    pub(crate) fn add_replica(&mut self, number: u32, script: &str, more: Value) {
-        let (tag, third) = (&self.tag, self.third);
+    /// Adds a replica that runs `script`. `overrides` replaces fields of its spec.
+    pub(crate) fn add_replica(&mut self, number: u32, script: &str, overrides: Value) {
+        let (tag, third_octet) = (&self.tag, self.third_octet);
         let mut spec = json!({
             "replica_id": format!("rep_{tag}x{number}"), "service_id": format!("svc_{tag}"), "release_id": "rel_1",
             "project": "shop", "service": "web", "number": number, "name": format!("t-{tag}-{number}"),
             "spec_hash": "h1", "image": {"ref": "bb:1", "pull": "never"}, "command": ["/bin/sh", "-c", script],
-            "networks": [{"network_id": format!("net_{tag}x1"), "ip": format!("10.253.{third}.{}", number + 1)}],
+            "networks": [{"network_id": format!("net_{tag}x1"), "ip": format!("10.253.{third_octet}.{}", number + 1)}],
             "stop": {"grace_ms": 1000},
         });
-        spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        spec.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
         self.desired.replicas.push(serde_json::from_value(spec).unwrap());
     }
 
@@ -115,16 +123,16 @@ impl World {
 
     pub(crate) async fn observe(&mut self, suspects: BTreeSet<String>) {
         let desired = Arc::new(self.desired.clone());
-        let look = Look { lists: true, suspects, ..Look::default() };
-        self.actual = self.hands.observe(&mut self.observer, Some(&desired), &look).await;
+        let request = ObserveRequest { refresh_lists: true, changed: suspects, ..ObserveRequest::default() };
+        self.actual = self.drivers.observe(&mut self.observer, Some(&desired), &request).await;
     }
 
     pub(crate) fn plan(&self) -> Plan {
-        let allowed = Allowed::of(&self.desired, true);
+        let allowed = Allowed::for_state(&self.desired, true);
         plan(&self.desired, &self.actual, &allowed, &self.memory, Moment(1_000_000))
     }
 
-    /// One pass: observe, plan, do. Returns the plan.
+    /// Runs one reconcile pass (observe, plan, execute) and returns the plan.
     pub(crate) async fn pass(&mut self) -> Plan {
         self.observe(BTreeSet::new()).await;
         let plan = self.plan();
@@ -132,7 +140,7 @@ impl World {
         let mut run = Run::new(plan.clone());
         for phase in Phase::ALL {
             while let Some(step) = run.next(phase, |_| true) {
-                let outcome = self.hands.carry_out(&step, &desired).await;
+                let outcome = self.drivers.execute(&step, &desired).await;
                 run.end(&step.item, outcome.is_ok());
                 self.memory.end(Moment(1_000_000), &step.item, outcome);
             }
@@ -140,7 +148,7 @@ impl World {
         plan
     }
 
-    /// Passes until nothing is to be done.
+    /// Runs passes until the plan is idle.
     pub(crate) async fn settle(&mut self) {
         for _ in 0..5 {
             if self.pass().await.is_idle() {
@@ -154,21 +162,29 @@ impl World {
         self.actual.containers.known().expect("an engine that answers")
     }
 
-    /// Observes until a container is as wanted.
-    pub(crate) async fn wait_for(&mut self, number: usize, wanted: impl Fn(&Container) -> bool) -> Container {
+    /// Observes until the replica's container satisfies `predicate`.
+    pub(crate) async fn wait_for(
+        &mut self,
+        number: usize,
+        predicate: impl Fn(&Container) -> bool,
+    ) -> Container {
         let id = self.spec(number).replica_id.clone();
-        found(&format!("container of {id}"), async || {
+        until_some(&format!("container of {id}"), async || {
             self.observe(self.suspects()).await;
-            self.containers().iter().find(|one| one.replica_id == id).filter(|one| wanted(one)).cloned()
+            self.containers()
+                .iter()
+                .find(|container| container.replica_id == id)
+                .filter(|container| predicate(container))
+                .cloned()
         })
         .await
     }
 
     fn suspects(&self) -> BTreeSet<String> {
-        self.actual.containers.known().into_iter().flatten().map(|one| one.id.clone()).collect()
+        self.actual.containers.known().into_iter().flatten().map(|container| container.id.clone()).collect()
     }
 
-    /// Takes everything away again.
+    /// Removes all resources of this host.
     pub(crate) async fn tear_down(mut self) {
         self.desired.replicas.clear();
         self.desired.networks.clear();
@@ -177,11 +193,11 @@ impl World {
             volume.state = host_proto::desired::VolumeState::Delete;
             volume.delete_confirmation = Some(volume.id.to_string());
         }
-        self.memory = Memory::new(1);
+        self.memory = RetryState::new(1);
         self.settle().await;
         assert!(self.containers().is_empty());
-        assert!(self.actual.networks.known().unwrap().ours.is_empty());
-        assert!(self.actual.volumes.known().unwrap().ours.is_empty());
+        assert!(self.actual.networks.known().unwrap().managed.is_empty());
+        assert!(self.actual.volumes.known().unwrap().managed.is_empty());
         assert!(self.actual.files.known().unwrap().is_empty());
     }
 }

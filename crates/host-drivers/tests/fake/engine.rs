@@ -1,4 +1,4 @@
-//! An engine made of answers: a path, perhaps with a star for one part, and what is said to it.
+//! A fake Docker engine with canned responses by path. `*` matches one path segment.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -15,18 +15,18 @@ use serde_json::Value;
 use tokio::net::UnixListener;
 use tokio::sync::Barrier;
 
-/// What is said to a request.
+/// A canned response.
 #[derive(Debug, Clone)]
-pub(crate) enum Answer {
+pub(crate) enum Reply {
     /// A status and a body.
     Text(u16, String),
-    /// The connection ends without an answer.
+    /// Closes the connection without responding.
     Drop,
-    /// Nothing ever comes.
-    Silence,
+    /// Never responds.
+    Hang,
 }
 
-impl Answer {
+impl Reply {
     pub(crate) fn json(status: u16, body: &Value) -> Self {
         Self::Text(status, body.to_string())
     }
@@ -34,107 +34,110 @@ impl Answer {
 
 #[derive(Default)]
 struct Shared {
-    answers: Mutex<BTreeMap<String, Answer>>,
-    asked: Mutex<Vec<String>>,
-    silent: AtomicUsize,
-    together: Mutex<Option<Arc<Barrier>>>,
+    replies: Mutex<BTreeMap<String, Reply>>,
+    requests: Mutex<Vec<String>>,
+    hung: AtomicUsize,
+    barrier: Mutex<Option<Arc<Barrier>>>,
 }
 
-/// The engine; it ends with its test.
-pub(crate) struct Fake {
-    folder: tempfile::TempDir,
+/// The fake engine. It stops when its test ends.
+pub(crate) struct FakeEngine {
+    dir: tempfile::TempDir,
     shared: Arc<Shared>,
 }
 
-impl Fake {
+impl FakeEngine {
     pub(crate) fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let listener = UnixListener::bind(folder.path().join("sock")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let listener = UnixListener::bind(dir.path().join("sock")).unwrap();
         let shared = Arc::new(Shared::default());
         tokio::spawn(serve(listener, Arc::clone(&shared)));
-        Self { folder, shared }
+        Self { dir, shared }
     }
 
     pub(crate) fn socket(&self) -> PathBuf {
-        self.folder.path().join("sock")
+        self.dir.path().join("sock")
     }
 
-    /// From now on this is the answer to `METHOD /path`.
-    pub(crate) fn on(&self, path: &str, answer: Answer) {
-        self.shared.answers.lock().unwrap().insert(path.to_owned(), answer);
+    /// Sets the response to `METHOD /path`.
+    pub(crate) fn on(&self, path: &str, reply: Reply) {
+        self.shared.replies.lock().unwrap().insert(path.to_owned(), reply);
     }
 
-    /// What was asked, as `METHOD /path?query`, with the credential for a registry if there was one.
-    pub(crate) fn asked(&self) -> Vec<String> {
-        self.shared.asked.lock().unwrap().clone()
+    /// Returns the recorded requests as `METHOD /path?query`, with the registry credential if one was sent.
+    pub(crate) fn requests(&self) -> Vec<String> {
+        self.shared.requests.lock().unwrap().clone()
     }
 
-    pub(crate) fn forget(&self) {
-        self.shared.asked.lock().unwrap().clear();
+    pub(crate) fn clear_requests(&self) {
+        self.shared.requests.lock().unwrap().clear();
     }
 
-    /// From now on nothing is answered before so many requests wait for it.
-    pub(crate) fn together(&self, count: usize) {
-        *self.shared.together.lock().unwrap() = Some(Arc::new(Barrier::new(count)));
+    /// Holds back responses until `count` requests are pending.
+    pub(crate) fn set_barrier(&self, count: usize) {
+        *self.shared.barrier.lock().unwrap() = Some(Arc::new(Barrier::new(count)));
     }
 
-    /// How many requests were met with silence.
-    pub(crate) fn silent(&self) -> usize {
-        self.shared.silent.load(Ordering::SeqCst)
+    /// Returns the number of requests that were left hanging.
+    pub(crate) fn hung_requests(&self) -> usize {
+        self.shared.hung.load(Ordering::SeqCst)
     }
 }
 
 async fn serve(listener: UnixListener, shared: Arc<Shared>) {
     while let Ok((stream, _)) = listener.accept().await {
         let shared = Arc::clone(&shared);
-        let service = service_fn(move |request| answer(Arc::clone(&shared), request));
+        let service = service_fn(move |request| handle_request(Arc::clone(&shared), request));
         tokio::spawn(
             hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service),
         );
     }
 }
 
-/// An error here ends the connection without an answer.
-async fn answer(shared: Arc<Shared>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Dropped> {
+/// Returning an error closes the connection without a response.
+async fn handle_request(
+    shared: Arc<Shared>,
+    request: Request<Incoming>,
+) -> Result<Response<Full<Bytes>>, Dropped> {
     let method = request.method().clone();
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let auth = request.headers().get("X-Registry-Auth").and_then(|value| value.to_str().ok());
     let auth = auth.map(|value| format!(" auth={value}")).unwrap_or_default();
-    shared.asked.lock().unwrap().push(format!("{method} {path}{auth}"));
-    let together = shared.together.lock().unwrap().clone();
-    if let Some(barrier) = together {
+    shared.requests.lock().unwrap().push(format!("{method} {path}{auth}"));
+    let barrier = shared.barrier.lock().unwrap().clone();
+    if let Some(barrier) = barrier {
         barrier.wait().await;
     }
-    let wanted = format!("{method} {}", request.uri().path());
+    let target = format!("{method} {}", request.uri().path());
     let found = shared
-        .answers
+        .replies
         .lock()
         .unwrap()
         .iter()
-        .find(|(pattern, _)| fits(pattern, &wanted))
+        .find(|(pattern, _)| path_matches(pattern, &target))
         .map(|(_, a)| a.clone());
     match found {
-        Some(Answer::Text(status, body)) => {
+        Some(Reply::Text(status, body)) => {
             Ok(Response::builder().status(status).body(Full::new(Bytes::from(body))).unwrap())
         }
-        Some(Answer::Drop) => Err(Dropped),
-        Some(Answer::Silence) => {
-            shared.silent.fetch_add(1, Ordering::SeqCst);
+        Some(Reply::Drop) => Err(Dropped),
+        Some(Reply::Hang) => {
+            shared.hung.fetch_add(1, Ordering::SeqCst);
             std::future::pending::<Infallible>().await;
             Err(Dropped)
         }
         None => {
-            let body = format!(r#"{{"message": "nothing is said to {wanted}"}}"#);
+            let body = format!(r#"{{"message": "nothing is said to {target}"}}"#);
             Ok(Response::builder().status(404).body(Full::new(Bytes::from(body))).unwrap())
         }
     }
 }
 
-fn fits(pattern: &str, wanted: &str) -> bool {
-    let (pattern, wanted): (Vec<&str>, Vec<&str>) =
-        (pattern.split('/').collect(), wanted.split('/').collect());
-    pattern.len() == wanted.len()
-        && pattern.iter().zip(&wanted).all(|(one, other)| *one == "*" || one == other)
+fn path_matches(pattern: &str, target: &str) -> bool {
+    let (pattern, target): (Vec<&str>, Vec<&str>) =
+        (pattern.split('/').collect(), target.split('/').collect());
+    pattern.len() == target.len()
+        && pattern.iter().zip(&target).all(|(one, other)| *one == "*" || one == other)
 }
 
 #[derive(Debug)]

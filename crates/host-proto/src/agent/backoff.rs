@@ -1,5 +1,5 @@
-//! Pauses between connections (CONNECT-6, R16): doubling from one second to thirty, each drawn from one second to that
-//! length, so that a fleet that lost its server does not come back in step.
+//! Reconnect backoff (CONNECT-6, R16). The ceiling doubles from 1 s to 30 s, and each delay is random between 1 s and
+//! the ceiling, so that a fleet that lost its server does not reconnect in lockstep.
 
 use std::time::Duration;
 
@@ -16,30 +16,30 @@ impl Backoff {
         Self { failures: 0, rng: fastrand::Rng::with_seed(seed) }
     }
 
-    /// The pause after one more failure.
+    /// The delay after another failure.
     pub(super) fn next(&mut self) -> Duration {
         let ceiling = self.ceiling();
         self.between(BACKOFF_MIN, ceiling)
     }
 
-    /// The pause after the server said no without saying for how long: from the longer half, so that a server that
-    /// refuses is asked less often than one that cannot be reached.
+    /// The delay after a refusal that names no retry time. Drawn from the upper half of the range, so that a refusing
+    /// server is retried less often than an unreachable one.
     pub(super) fn next_refused(&mut self) -> Duration {
         let ceiling = self.ceiling();
         self.between((ceiling / 2).max(BACKOFF_MIN), ceiling)
     }
 
-    /// A pause of this length and up to a fifth more.
-    pub(super) fn around(&mut self, pause: Duration) -> Duration {
-        self.between(pause, pause + pause / 5)
+    /// `delay` plus up to 20% jitter.
+    pub(super) fn with_jitter(&mut self, delay: Duration) -> Duration {
+        self.between(delay, delay + delay / 5)
     }
 
-    /// A length up to this one.
-    pub(super) fn within(&mut self, spread: Duration) -> Duration {
+    /// A random duration up to `spread`.
+    pub(super) fn random_up_to(&mut self, spread: Duration) -> Duration {
         self.between(Duration::ZERO, spread)
     }
 
-    /// The connection lasted: the next failure is the first one again.
+    /// Resets the backoff after a stable connection.
     pub(super) fn reset(&mut self) {
         self.failures = 0;
     }

@@ -1,4 +1,4 @@
-//! What can happen to an agent session, and the ways in which a connection ends.
+//! Inputs to an agent session, and the ways in which a connection ends.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,60 +6,59 @@ use std::time::Duration;
 use crate::frame::Frame;
 use crate::message::{CloseCode, Hello, Pong, ToServer};
 
-/// One thing that happened.
+/// An event for the session to handle.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// The agent wants to be connected from now on.
+    /// Start connecting, and stay connected.
     Start,
-    /// The upgrade that [`super::Output::Connect`] asked for is done.
+    /// The WebSocket upgrade requested by `Output::Connect` has completed.
     Connected,
-    /// The answer to [`super::Output::Hello`]. Epoch, generation, protocol and secret are filled in by the session.
+    /// The response to `Output::Hello`. The session fills in the epoch, generation, protocol and secret.
     Hello(Box<Hello>),
     /// A text frame.
     Text(String),
-    /// Any other frame: it shows that the path is there (R18).
-    Heard,
+    /// Any other frame, which shows that the connection is alive (R18).
+    Activity,
     /// The text of the last [`super::Output::Send`] was handed to the operating system.
     Sent,
-    /// The moment of [`super::Session::poll_timeout`] has come. Early or extra ones do no harm.
+    /// The deadline from `Session::poll_timeout` has passed. Early or extra timers are harmless.
     Timer,
-    /// The answer to [`super::Output::Probe`], given by the task that reconciles (R18).
+    /// The reconciler's response to `Output::Probe` (R18).
     Alive(Pong),
-    /// The answer to [`super::Output::PersistToken`]: whether the new token is on the disk, or why not (R88).
+    /// The result of `Output::PersistToken` (R88).
     TokenPersisted(Result<(), String>),
-    /// Send this when there is a connection; without one it is dropped, since the next hello says it all.
+    /// Sends a frame if connected. Otherwise it is dropped, because the next hello reports the full state.
     Send(Box<Frame<ToServer>>),
-    /// The connection, or the attempt to make one, is over.
+    /// The connection or connection attempt has ended.
     Failed(Failure),
-    /// Leave: say goodbye, close, end with [`super::Output::Stopped`].
+    /// Shuts down: sends a goodbye, closes the connection and ends with `Output::Stopped`.
     Stop {
-        /// Why, for people.
+        /// Human-readable reason.
         reason: String,
     },
 }
 
-/// Why there is no connection.
+/// Why a connection ended or could not be established.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// None came about, or it broke: name, route, TLS, reset.
+    /// A transport error: DNS, routing, TLS or a reset.
     Broken(String),
-    /// The server closed it in good order.
+    /// The server closed the connection cleanly.
     Closed {
         /// The close code, if there was one.
         code: Option<u16>,
-        /// The server's words, cut to a line.
+        /// The server's close reason, truncated to one line.
         reason: String,
     },
-    /// The server answered the upgrade with another status than 101.
+    /// The server responded to the upgrade with a status other than 101.
     Status {
-        /// The status.
         code: u16,
-        /// `Retry-After`, as time from now.
+        /// `Retry-After`, as a duration.
         retry_after: Option<Duration>,
-        /// What to tell the operator.
+        /// Message for the operator.
         text: String,
     },
-    /// The server sent what is no message at all: a frame over the limit, a binary frame where none belongs.
+    /// A protocol violation, such as an oversized or unexpected binary frame.
     Protocol(String),
 }
 
@@ -67,8 +66,8 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Broken(text) | Self::Protocol(text) => f.write_str(text),
-            Self::Closed { code: Some(code), .. } if CloseCode::of(*code).is_some() => {
-                let reason = CloseCode::of(*code).map(CloseCode::reason).unwrap_or_default();
+            Self::Closed { code: Some(code), .. } if CloseCode::from_number(*code).is_some() => {
+                let reason = CloseCode::from_number(*code).map(CloseCode::reason).unwrap_or_default();
                 write!(f, "the server closed the connection ({code}): {reason}")
             }
             Self::Closed { code: Some(code), reason } => {

@@ -1,5 +1,5 @@
-//! What waits for the socket, in order of urgency (R24): control, then states, then results, then what can be dropped.
-//! Dropped lines and metrics are counted in what follows them, so that the server knows of every gap.
+//! The send queue, in priority order (R24): control messages, states, results, then droppable data. Dropped log lines
+//! and metrics are counted in the next message of their kind, so that the server sees every gap.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use crate::limits::MAX_MESSAGE;
 use crate::message::{LogLines, Metrics, ToServer};
 use crate::moment::Moment;
 
-/// Batches of lines that may wait: 8 for each of 16 subscriptions.
+/// Maximum number of queued log batches: 8 for each of 16 subscriptions.
 const MAX_BATCHES: usize = 128;
-/// More than this: the server does not read, and asked for too much before.
+/// Maximum number of queued results. Exceeded only if the server requests too much and stops reading.
 const MAX_RESULTS: usize = 4096;
-/// A text that the socket did not take for so long: the way is blocked. See the server's side.
-const STUCK_AFTER: Duration = Duration::from_secs(180);
+/// A write that is pending for this long means that the connection is blocked. See the server side.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -48,7 +48,7 @@ impl Outbox {
         }
     }
 
-    /// Counters only grow, so the newest one says it all (R87).
+    /// Keeps only the newest metrics, because counters are cumulative (R87).
     fn push_metrics(&mut self, mut metrics: Box<Metrics>) {
         if let Some(older) = self.metrics.take() {
             metrics.dropped_before += older.dropped_before + 1;
@@ -69,7 +69,7 @@ impl Outbox {
         }
     }
 
-    /// The next text; too long ones are left out, since the server would close the connection for them.
+    /// The next message to send. Oversized ones are skipped, because the server would close the connection.
     pub(super) fn next(&mut self, now: Moment) -> Option<String> {
         if self.writing_since.is_some() {
             return None;
@@ -89,23 +89,23 @@ impl Outbox {
             return Some(frame);
         }
         if let Some(batch) = self.batches.pop_front() {
-            return Some(Frame::plain(ToServer::LogLines(batch)));
+            return Some(Frame::notification(ToServer::LogLines(batch)));
         }
-        self.metrics.take().map(|metrics| Frame::plain(ToServer::Metrics(metrics)))
+        self.metrics.take().map(|metrics| Frame::notification(ToServer::Metrics(metrics)))
     }
 
     pub(super) fn sent(&mut self) {
         self.writing_since = None;
     }
 
-    /// What waited for a connection that is gone; only how much was lost is kept.
-    pub(super) fn forget(&mut self) {
+    /// Clears the queue after a disconnect. Keeps the latest metrics, with their drop count.
+    pub(super) fn clear(&mut self) {
         let metrics = self.metrics.take();
         *self = Self { metrics, ..Self::default() };
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
-        self.writing_since.map(|since| since + STUCK_AFTER)
+        self.writing_since.map(|since| since + WRITE_TIMEOUT)
     }
 
     pub(super) fn is_stuck(&self, now: Moment) -> bool {

@@ -1,4 +1,4 @@
-//! What an agent session asks its driver to do, and what it tells the agent.
+//! Actions that an agent session requests from its driver, and events that it reports.
 
 use std::time::Duration;
 
@@ -7,99 +7,92 @@ use crate::frame::Frame;
 use crate::message::{CloseCode, ErrorMessage, HelloAck, Ping, ToAgent};
 use crate::secret::Secret;
 
-/// One thing to do, in this order.
+/// An action for the driver. Actions must be performed in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
-    /// Open a connection, showing this token. There is none now. Ends with [`super::Input::Connected`] or
-    /// [`super::Input::Failed`].
-    Connect(WhichToken),
-    /// Gather what a hello says within three seconds, whatever the engine does, and say [`super::Input::Hello`].
+    /// Open a connection with this token; none is open. Respond with `Input::Connected` or `Input::Failed`.
+    Connect(TokenChoice),
+    /// Collect the hello data within 3 s, even if the engine is unresponsive, and respond with `Input::Hello`.
     Hello,
-    /// Send one text frame, then say [`super::Input::Sent`].
+    /// Send one text frame, then respond with `Input::Sent`.
     Send(String),
     /// Send a WebSocket ping.
     Ping,
-    /// Send what was given before and close the WebSocket; say [`super::Input::Failed`] when it is over.
-    Close {
-        /// The close code.
-        code: CloseCode,
-        /// The reason.
-        reason: String,
-    },
-    /// Drop the connection, or the attempt, at once. Nothing more may be reported about it.
+    /// Flush pending frames and close the WebSocket, then respond with `Input::Failed`.
+    Close { code: CloseCode, reason: String },
+    /// Drop the connection or attempt immediately. No further inputs may be reported for it.
     Abort,
-    /// Store this secret durably before going on to the next output (R12). A failure is logged and changes nothing: the
-    /// server takes the one before as well.
+    /// Store this secret durably before the next output (R12). A failure is only logged, because the server also
+    /// accepts the previous secret.
     PersistSecret(Secret),
-    /// Store this token durably, the one that this connection was opened with beside it, then say [`super::Input::TokenPersisted`] (TOKEN-3).
+    /// Store this token durably, along with the one that opened this connection, then respond with
+    /// `Input::TokenPersisted` (TOKEN-3).
     PersistToken(Secret),
-    /// Store this state durably, then make the host so. From now on, until [`Event::Offline`], containers may be stopped
-    /// (STATE-5).
+    /// Store this state durably, then reconcile the host to it. Containers may be stopped from this point until
+    /// `Event::Offline` (STATE-5).
     Apply {
-        /// What the host should run.
         state: Box<DesiredState>,
-        /// Remove nothing (STATE-7, R32), whatever the state says itself.
+        /// Remove nothing (STATE-7, R32), regardless of the state's own `adopt` flag.
         adopt: bool,
     },
-    /// Have this answered by the task that reconciles, as [`super::Input::Alive`] with `seq` and `t_us` of the ping.
+    /// Pass this to the reconciler, which responds with `Input::Alive` and the ping's `seq` and `t_us`.
     Probe(Ping),
-    /// A request for the agent; one with an id wants an answer with it as `re`.
+    /// A request for the agent. If it has an ID, the response must carry that as `re`.
     Request(Box<Frame<ToAgent>>),
-    /// Something that the agent may want to know.
+    /// A notification for the agent.
     Event(Event),
-    /// The session is over; nothing more comes out.
+    /// The session has ended; there are no further outputs.
     Stopped,
 }
 
-/// Which token is shown.
+/// The token to authenticate with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WhichToken {
-    /// The newest.
+pub enum TokenChoice {
+    /// The newest token.
     Current,
-    /// The one before: a rotation may have been lost (TOKEN-3).
+    /// The previous token, in case a rotation was lost (TOKEN-3).
     Previous,
 }
 
-/// Something that the agent may want to know.
+/// A notification for the agent.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// The server let us in.
+    /// The server accepted the hello.
     Online(Box<HelloAck>),
-    /// There is no connection, and containers may not be stopped (STATE-5).
+    /// The connection is down, and containers must not be stopped (STATE-5).
     Offline {
-        /// Why, for people.
+        /// Human-readable reason.
         reason: String,
-        /// How grave it is.
-        away: Away,
-        /// When the next attempt begins; `None`: never.
+        cause: OfflineCause,
+        /// Delay until the next attempt; `None` if there will be none.
         retry_in: Option<Duration>,
     },
-    /// The server says that something went wrong.
+    /// An error reported by the server.
     Error(ErrorMessage),
-    /// A state was not taken, since its generation is not above what was applied (STATE-6).
+    /// A state was rejected, because its generation is not above the applied one (STATE-6).
     StaleState {
-        /// Its generation.
+        /// The rejected generation.
         generation: u64,
-        /// What was applied.
+        /// The applied generation.
         applied: u64,
     },
-    /// The operator removed this host (R7). Containers stay; no attempt follows.
+    /// The operator removed this host (R7). Containers keep running, and the session does not reconnect.
     Removed {
-        /// Why, in the server's words.
+        /// The reason given by the server.
         reason: String,
     },
 }
 
-/// How grave it is that there is no connection.
+/// Why the host is offline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Away {
-    /// A network or server that is not there: it will be.
+pub enum OfflineCause {
+    /// A transient network or server outage.
     Unreachable,
-    /// Another machine is this host (R15): an operator has to look.
+    /// Another machine has this host's identity (R15). Needs operator action.
     Duplicate,
-    /// The token is not known (CONNECT-8): an operator has to look.
+    /// The token is unknown (CONNECT-8). Needs operator action.
     Unauthorized,
-    /// No common version.
+    /// No common protocol version.
     Unsupported,
     /// The operator removed this host.
     Removed,

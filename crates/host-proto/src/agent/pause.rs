@@ -1,57 +1,65 @@
-//! How long to stay away after a connection, and how grave it is (R15 to R17). The close code can be lost on the way,
-//! so what the server said before it counts as much.
+//! Classifies a disconnect and decides when to reconnect (R15 to R17). The close code can be lost in transit, so the
+//! server's last messages count as well.
 
 use std::time::Duration;
 
 use super::backoff::Backoff;
-use super::{Away, Failure};
-use crate::limits::REFUSED_PAUSE;
+use super::{Failure, OfflineCause};
+use crate::limits::REJECTED_RETRY_DELAY;
 use crate::message::{CloseCode, ErrorCode, ErrorMessage};
 
-/// After a refusal of our version: an operator, or an upgrade, has to come first.
-const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(30 * 60);
-/// Longest stated pause that is obeyed: a server that says "in ten years" means something else.
-const LONGEST_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
+/// Retry delay after a protocol version mismatch, which needs an operator or an upgrade.
+const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(30 * 60);
+/// Cap on a server-requested delay, to guard against absurd values.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What the server said before the connection ended.
+/// Information that the server sent before the connection ended.
 #[derive(Debug, Default)]
-pub(super) struct LastWords {
+pub(super) struct DisconnectHints {
     /// A fatal error.
     pub(super) error: Option<ErrorMessage>,
-    /// When to come back.
+    /// The requested reconnect delay.
     pub(super) reconnect_after: Option<Duration>,
-    /// How far hosts are spread when the server restarts without a word.
+    /// Window over which hosts spread their reconnects if the server restarts without a goodbye.
     pub(super) spread: Duration,
 }
 
-/// What follows.
+/// Whether and when to reconnect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Next {
-    /// Another attempt after this time.
-    Retry(Away, Duration),
-    /// None.
+pub(super) enum RetryDecision {
+    /// Reconnect after this delay.
+    Retry(OfflineCause, Duration),
+    /// Do not reconnect.
     Never,
 }
 
-/// Decides.
-pub(super) fn after(failure: &Failure, words: &LastWords, backoff: &mut Backoff) -> Next {
-    let away = words.error.as_ref().map_or_else(|| of_failure(failure), |error| of_code(error.code));
-    let said = words.error.as_ref().and_then(|error| error.retry_after_ms).map(Duration::from_millis);
-    let said = said.or(words.reconnect_after).or(retry_after(failure)).map(|pause| pause.min(LONGEST_PAUSE));
-    let pause = match (away, said) {
-        (Away::Removed, _) => return Next::Never,
-        (Away::Duplicate | Away::Unauthorized, None) => backoff.around(REFUSED_PAUSE),
-        (Away::Unsupported, None) => backoff.around(UNSUPPORTED_PAUSE),
-        // The server spread its hosts itself (R17).
-        (Away::Unreachable | Away::Stopped, Some(said)) if words.reconnect_after.is_some() => said,
-        (_, Some(said)) => backoff.around(said).max(backoff.next()),
+/// Decides whether and when to reconnect after `failure`.
+pub(super) fn decide(failure: &Failure, hints: &DisconnectHints, backoff: &mut Backoff) -> RetryDecision {
+    let cause =
+        hints.error.as_ref().map_or_else(|| cause_of_failure(failure), |error| cause_of_code(error.code));
+    let requested = hints.error.as_ref().and_then(|error| error.retry_after_ms).map(Duration::from_millis);
+    let requested =
+        requested.or(hints.reconnect_after).or(retry_after(failure)).map(|delay| delay.min(MAX_RETRY_DELAY));
+    let delay = match (cause, requested) {
+        (OfflineCause::Removed, _) => return RetryDecision::Never,
+        (OfflineCause::Duplicate | OfflineCause::Unauthorized, None) => {
+            backoff.with_jitter(REJECTED_RETRY_DELAY)
+        }
+        (OfflineCause::Unsupported, None) => backoff.with_jitter(UNSUPPORTED_RETRY_DELAY),
+        // The server has already staggered its hosts (R17).
+        (OfflineCause::Unreachable | OfflineCause::Stopped, Some(requested))
+            if hints.reconnect_after.is_some() =>
+        {
+            requested
+        }
+        (_, Some(requested)) => backoff.with_jitter(requested).max(backoff.next()),
         (_, None) => match failure {
             Failure::Status { .. } => backoff.next_refused(),
-            Failure::Closed { code: Some(1012), .. } => backoff.next() + backoff.within(words.spread),
+            Failure::Closed { code: Some(1012), .. } => backoff.next() + backoff.random_up_to(hints.spread),
             Failure::Broken(_) | Failure::Closed { .. } | Failure::Protocol(_) => backoff.next(),
         },
     };
-    Next::Retry(away, pause)
+    RetryDecision::Retry(cause, delay)
 }
 
 fn retry_after(failure: &Failure) -> Option<Duration> {
@@ -61,28 +69,28 @@ fn retry_after(failure: &Failure) -> Option<Duration> {
     }
 }
 
-fn of_failure(failure: &Failure) -> Away {
+fn cause_of_failure(failure: &Failure) -> OfflineCause {
     match failure {
-        Failure::Status { code: 401 | 403, .. } => Away::Unauthorized,
-        Failure::Status { code: 409, .. } => Away::Duplicate,
-        Failure::Status { code: 426, .. } => Away::Unsupported,
-        Failure::Closed { code: Some(code), .. } => match CloseCode::of(*code) {
-            Some(CloseCode::DuplicateHost) => Away::Duplicate,
-            Some(CloseCode::Unauthorized) => Away::Unauthorized,
-            Some(CloseCode::HostRemoved) => Away::Removed,
-            Some(CloseCode::UnsupportedProtocol) => Away::Unsupported,
-            _ => Away::Unreachable,
+        Failure::Status { code: 401 | 403, .. } => OfflineCause::Unauthorized,
+        Failure::Status { code: 409, .. } => OfflineCause::Duplicate,
+        Failure::Status { code: 426, .. } => OfflineCause::Unsupported,
+        Failure::Closed { code: Some(code), .. } => match CloseCode::from_number(*code) {
+            Some(CloseCode::DuplicateHost) => OfflineCause::Duplicate,
+            Some(CloseCode::Unauthorized) => OfflineCause::Unauthorized,
+            Some(CloseCode::HostRemoved) => OfflineCause::Removed,
+            Some(CloseCode::UnsupportedProtocol) => OfflineCause::Unsupported,
+            _ => OfflineCause::Unreachable,
         },
-        _ => Away::Unreachable,
+        _ => OfflineCause::Unreachable,
     }
 }
 
-fn of_code(code: ErrorCode) -> Away {
+fn cause_of_code(code: ErrorCode) -> OfflineCause {
     match code {
-        ErrorCode::DuplicateHost => Away::Duplicate,
-        ErrorCode::Unauthorized | ErrorCode::TokenExpired => Away::Unauthorized,
-        ErrorCode::HostRemoved => Away::Removed,
-        ErrorCode::UnsupportedProtocol => Away::Unsupported,
-        _ => Away::Unreachable,
+        ErrorCode::DuplicateHost => OfflineCause::Duplicate,
+        ErrorCode::Unauthorized | ErrorCode::TokenExpired => OfflineCause::Unauthorized,
+        ErrorCode::HostRemoved => OfflineCause::Removed,
+        ErrorCode::UnsupportedProtocol => OfflineCause::Unsupported,
+        _ => OfflineCause::Unreachable,
     }
 }

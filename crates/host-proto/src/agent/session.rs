@@ -1,4 +1,4 @@
-//! The life of the way to the server.
+//! The lifecycle of the connection to the server.
 //!
 //! ```text
 //! Off ─ Start ─▶ Connecting ─▶ Greeting ─ hello_ack ─▶ Open
@@ -15,41 +15,41 @@ use std::time::Duration;
 
 use super::backoff::Backoff;
 use super::outbox::Outbox;
-use super::pause::{self, LastWords, Next};
-use super::{Away, Event, Failure, Input, Output, WhichToken};
+use super::pause::{self, DisconnectHints, RetryDecision};
+use super::{Event, Failure, Input, OfflineCause, Output, TokenChoice};
 use crate::frame::Frame;
-use crate::generation::Mark;
+use crate::generation::StateVersion;
 use crate::limits::STABLE_AFTER;
-use crate::liveness::{Due, Liveness};
+use crate::liveness::{Liveness, LivenessAction};
 use crate::message::{CloseCode, Goodbye, Hello, Intervals, ProtocolVersion, ToServer};
 use crate::moment::Moment;
 use crate::secret::Secret;
 use crate::strikes::Strikes;
 
-/// Longest time for name, route, TLS and upgrade together.
-const CONNECT_WITHIN: Duration = Duration::from_secs(30);
-/// `hello_ack` can take as long as the server probes an older connection (R14), and some more.
-const ACK_WITHIN: Duration = Duration::from_secs(20);
-/// The closing handshake.
-const CLOSE_WITHIN: Duration = Duration::from_secs(3);
+/// Timeout for DNS, TCP, TLS and the upgrade together.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for `hello_ack`. Longer than the server's probe of an older connection (R14).
+const ACK_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for the closing handshake.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the agent kept from before.
+/// State that the agent persisted in an earlier run.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Settings {
-    /// What the last `hello_ack` gave.
+    /// Secret from the last `hello_ack`.
     pub session_secret: Option<Secret>,
     /// Whether there is a token from before the last rotation.
     pub has_previous_token: bool,
-    /// The state in the cache.
+    /// Position of the cached state.
     pub position: Option<Position>,
 }
 
-/// Up to where the host came.
+/// The host's position in the sequence of desired states.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
-    /// The newest state that was taken.
-    pub mark: Mark,
-    /// It was one to adopt (R32).
+    /// The newest accepted state.
+    pub mark: StateVersion,
+    /// Whether that state was applied in adoption mode (R32).
     pub adopting: bool,
 }
 
@@ -65,7 +65,7 @@ pub(super) enum Link {
     Stopped,
 }
 
-/// The host's end, over all connections.
+/// The host's protocol state, across all connections.
 #[derive(Debug)]
 pub struct Session {
     pub(super) link: Link,
@@ -74,23 +74,23 @@ pub struct Session {
     pub(super) outbox: Outbox,
     pub(super) secret: Option<Secret>,
     pub(super) position: Option<Position>,
-    /// A state was taken on this connection (STATE-5).
+    /// Whether a state was accepted on this connection (STATE-5).
     pub(super) fresh: bool,
-    pub(super) words: LastWords,
+    pub(super) hints: DisconnectHints,
     /// The id of the `token_rotate` whose token is being stored.
     pub(super) rotating: Option<Option<String>>,
     pub(super) has_previous: bool,
-    /// The previous token was shown since the current one was refused.
+    /// Whether the previous token has been tried since the current one was rejected.
     pub(super) previous_tried: bool,
     pub(super) outputs: VecDeque<Output>,
-    token: WhichToken,
+    token: TokenChoice,
     backoff: Backoff,
     stopping: bool,
-    closed_for: Option<String>,
+    close_reason: Option<String>,
 }
 
 impl Session {
-    /// A session that has not started. `seed` decides the jitter of the pauses.
+    /// Creates a session that has not started. `seed` seeds the backoff jitter.
     pub fn new(settings: Settings, seed: u64) -> Self {
         Self {
             link: Link::Off,
@@ -100,44 +100,44 @@ impl Session {
             secret: settings.session_secret,
             position: settings.position,
             fresh: false,
-            words: LastWords::default(),
+            hints: DisconnectHints::default(),
             rotating: None,
             has_previous: settings.has_previous_token,
             previous_tried: false,
             outputs: VecDeque::new(),
-            token: WhichToken::Current,
+            token: TokenChoice::Current,
             backoff: Backoff::new(seed),
             stopping: false,
-            closed_for: None,
+            close_reason: None,
         }
     }
 
-    /// Takes one thing that happened.
+    /// Handles one input.
     pub fn handle(&mut self, now: Moment, input: Input) {
         match input {
-            Input::Start if self.link == Link::Off => self.attempt(now, WhichToken::Current),
+            Input::Start if self.link == Link::Off => self.attempt(now, TokenChoice::Current),
             Input::Start => {}
             Input::Connected => self.connected(now),
             Input::Hello(hello) => self.hello(*hello),
-            Input::Text(text) => self.received(now, &text),
-            Input::Heard => self.liveness.heard(now),
+            Input::Text(text) => self.handle_text(now, &text),
+            Input::Activity => self.liveness.record_activity(now),
             Input::Sent => self.outbox.sent(),
-            Input::Timer => self.timer(now),
-            Input::Alive(pong) => self.push(Frame::plain(ToServer::Pong(pong))),
+            Input::Timer => self.handle_timer(now),
+            Input::Alive(pong) => self.push(Frame::notification(ToServer::Pong(pong))),
             Input::TokenPersisted(result) => self.token_persisted(result),
             Input::Send(frame) => self.push(*frame),
-            Input::Failed(failure) => self.failed(now, &failure),
+            Input::Failed(failure) => self.handle_failure(now, &failure),
             Input::Stop { reason } => self.stop(now, reason),
         }
         self.flush(now);
     }
 
-    /// The next thing to do.
+    /// Returns the next action for the driver.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When [`Input::Timer`] is due. `None`: nothing happens by time alone.
+    /// When `Input::Timer` is due; `None` if no timer is pending.
     pub fn poll_timeout(&self) -> Option<Moment> {
         match self.link {
             Link::Off | Link::Removed | Link::Stopped => None,
@@ -152,28 +152,29 @@ impl Session {
         }
     }
 
-    /// Whether containers may be stopped: a state was taken on this connection, and it stands (STATE-5).
+    /// Whether containers may be stopped: a state was accepted on the current connection, which is still open
+    /// (STATE-5).
     pub fn is_fresh(&self) -> bool {
         self.fresh
     }
 
-    /// Whether the server let us in and the connection stands.
+    /// Whether the handshake is complete and the connection is open.
     pub fn is_online(&self) -> bool {
         matches!(self.link, Link::Open { .. })
     }
 
-    /// Up to where the host came.
+    /// The newest accepted state's position.
     pub fn position(&self) -> Option<&Position> {
         self.position.as_ref()
     }
 
-    fn attempt(&mut self, now: Moment, token: WhichToken) {
+    fn attempt(&mut self, now: Moment, token: TokenChoice) {
         self.token = token;
-        self.words = LastWords::default();
+        self.hints = DisconnectHints::default();
         self.strikes = Strikes::default();
-        self.closed_for = None;
+        self.close_reason = None;
         self.outputs.push_back(Output::Connect(token));
-        self.link = Link::Connecting { until: now + CONNECT_WITHIN };
+        self.link = Link::Connecting { until: now + CONNECT_TIMEOUT };
     }
 
     fn connected(&mut self, now: Moment) {
@@ -181,7 +182,7 @@ impl Session {
             return;
         }
         self.liveness = Liveness::new(now, &Intervals::default());
-        self.link = Link::Greeting { until: now + ACK_WITHIN };
+        self.link = Link::Greeting { until: now + ACK_TIMEOUT };
         self.outputs.push_back(Output::Hello);
     }
 
@@ -193,11 +194,13 @@ impl Session {
         hello.identity.session_secret_prev = self.secret.clone();
         hello.epoch = self.position.as_ref().map(|position| position.mark.epoch.clone());
         hello.generation = self.position.as_ref().map_or(0, |position| position.mark.generation);
-        self.outbox.push(Frame::plain(ToServer::Hello(Box::new(hello))));
+        self.outbox.push(Frame::notification(ToServer::Hello(Box::new(hello))));
     }
 
     fn push(&mut self, frame: Frame<ToServer>) {
-        if self.is_online() || matches!(self.link, Link::Greeting { .. }) && is_early(&frame.body) {
+        if self.is_online()
+            || matches!(self.link, Link::Greeting { .. }) && is_allowed_before_ack(&frame.body)
+        {
             self.outbox.push(frame);
         }
     }
@@ -211,51 +214,53 @@ impl Session {
         }
     }
 
-    /// Past everything that waits: the connection ends with it.
-    pub(super) fn say_at_last(&mut self, frame: &Frame<ToServer>) {
+    /// Sends a final frame, bypassing the queue, before the connection closes.
+    pub(super) fn send_final(&mut self, frame: &Frame<ToServer>) {
         if let Ok(text) = frame.encode() {
             self.outputs.push_back(Output::Send(text));
         }
     }
 
     /// Closes the connection from this side.
-    pub(super) fn leave(&mut self, now: Moment, code: CloseCode, reason: String) {
+    pub(super) fn close(&mut self, now: Moment, code: CloseCode, reason: String) {
         self.outputs.push_back(Output::Close { code, reason: code.reason().to_owned() });
-        self.closed_for = Some(reason);
-        self.settle(now);
-        self.link = Link::Closing { until: now + CLOSE_WITHIN };
+        self.close_reason = Some(reason);
+        self.reset_connection(now);
+        self.link = Link::Closing { until: now + CLOSE_TIMEOUT };
     }
 
-    fn failed(&mut self, now: Moment, failure: &Failure) {
+    fn handle_failure(&mut self, now: Moment, failure: &Failure) {
         match self.link {
             Link::Off | Link::Waiting { .. } | Link::Removed | Link::Stopped => return,
             Link::Connecting { .. } | Link::Greeting { .. } | Link::Open { .. } | Link::Closing { .. } => {}
         }
-        self.settle(now);
+        self.reset_connection(now);
         if self.stopping {
             return self.end();
         }
-        let mut reason = self.closed_for.take().unwrap_or_else(|| failure.to_string());
-        if let Some(error) = &self.words.error {
+        let mut reason = self.close_reason.take().unwrap_or_else(|| failure.to_string());
+        if let Some(error) = &self.hints.error {
             reason = format!("{reason}: {}", error.message);
         }
-        match pause::after(failure, &self.words, &mut self.backoff) {
-            Next::Never => self.removed(reason),
-            Next::Retry(Away::Unauthorized, _) if self.has_previous && !self.previous_tried => {
+        match pause::decide(failure, &self.hints, &mut self.backoff) {
+            RetryDecision::Never => self.handle_removed(reason),
+            RetryDecision::Retry(OfflineCause::Unauthorized, _)
+                if self.has_previous && !self.previous_tried =>
+            {
                 self.previous_tried = true;
-                self.attempt(now, WhichToken::Previous);
+                self.attempt(now, TokenChoice::Previous);
             }
-            Next::Retry(away, pause) => {
-                self.previous_tried &= away == Away::Unauthorized;
-                let event = Event::Offline { reason, away, retry_in: Some(pause) };
+            RetryDecision::Retry(cause, delay) => {
+                self.previous_tried &= cause == OfflineCause::Unauthorized;
+                let event = Event::Offline { reason, cause, retry_in: Some(delay) };
                 self.outputs.push_back(Output::Event(event));
-                self.link = Link::Waiting { until: now + pause };
+                self.link = Link::Waiting { until: now + delay };
             }
         }
     }
 
-    /// What ends with every connection.
-    fn settle(&mut self, now: Moment) {
+    /// Resets the per-connection state.
+    fn reset_connection(&mut self, now: Moment) {
         if let Link::Open { since } = self.link
             && now.since(since) >= STABLE_AFTER
         {
@@ -263,60 +268,60 @@ impl Session {
         }
         self.fresh = false;
         self.rotating = None;
-        self.outbox.forget();
+        self.outbox.clear();
     }
 
-    pub(super) fn removed(&mut self, reason: String) {
+    pub(super) fn handle_removed(&mut self, reason: String) {
         if matches!(self.link, Link::Greeting { .. } | Link::Open { .. }) {
             let code = CloseCode::Normal;
             self.outputs.push_back(Output::Close { code, reason: code.reason().to_owned() });
         }
         self.fresh = false;
-        self.outbox.forget();
+        self.outbox.clear();
         self.link = Link::Removed;
-        let away = Away::Removed;
+        let cause = OfflineCause::Removed;
         self.outputs.push_back(Output::Event(Event::Offline {
             reason: reason.clone(),
-            away,
+            cause,
             retry_in: None,
         }));
         self.outputs.push_back(Output::Event(Event::Removed { reason }));
     }
 
-    fn timer(&mut self, now: Moment) {
+    fn handle_timer(&mut self, now: Moment) {
         match self.link {
             Link::Waiting { until } if now >= until => {
-                // The other token had its turn; after a pause the newest one is shown again.
+                // After a delay, start again with the current token.
                 self.previous_tried = false;
-                self.attempt(now, WhichToken::Current);
+                self.attempt(now, TokenChoice::Current);
             }
             Link::Connecting { until } | Link::Greeting { until } | Link::Closing { until }
                 if now >= until =>
             {
                 self.outputs.push_back(Output::Abort);
                 let text = "timed out waiting for the server".to_owned();
-                self.failed(now, &Failure::Broken(text));
+                self.handle_failure(now, &Failure::Broken(text));
             }
-            Link::Open { .. } => self.watch(now),
+            Link::Open { .. } => self.check_liveness(now),
             _ => {}
         }
     }
 
-    /// CONNECT-5.
-    fn watch(&mut self, now: Moment) {
-        match self.liveness.due(now) {
-            Due::Nothing => {}
-            Due::Ping(ping) => {
+    /// Sends pings, and closes a dead or blocked connection (CONNECT-5).
+    fn check_liveness(&mut self, now: Moment) {
+        match self.liveness.poll_action(now) {
+            LivenessAction::Nothing => {}
+            LivenessAction::Ping(ping) => {
                 self.outputs.push_back(Output::Ping);
-                self.outbox.push(Frame::plain(ToServer::Ping(ping)));
+                self.outbox.push(Frame::notification(ToServer::Ping(ping)));
             }
-            Due::Dead => {
+            LivenessAction::Dead => {
                 let text = "timed out waiting for the server".to_owned();
-                return self.leave(now, CloseCode::IdleTimeout, text);
+                return self.close(now, CloseCode::IdleTimeout, text);
             }
         }
         if self.outbox.is_stuck(now) {
-            self.leave(
+            self.close(
                 now,
                 CloseCode::SlowConsumer,
                 "the server is not reading from the connection".to_owned(),
@@ -333,13 +338,13 @@ impl Session {
             Link::Off | Link::Waiting { .. } | Link::Removed | Link::Stopped => self.end(),
             Link::Connecting { .. } | Link::Greeting { .. } => {
                 self.outputs.push_back(Output::Abort);
-                self.settle(now);
+                self.reset_connection(now);
                 self.end();
             }
             Link::Open { .. } => {
                 let goodbye = Goodbye { reason, reconnect_after_ms: None };
-                self.say_at_last(&Frame::plain(ToServer::Goodbye(goodbye)));
-                self.leave(now, CloseCode::Normal, "the agent was stopped".to_owned());
+                self.send_final(&Frame::notification(ToServer::Goodbye(goodbye)));
+                self.close(now, CloseCode::Normal, "the agent was stopped".to_owned());
             }
             Link::Closing { .. } => {}
         }
@@ -348,13 +353,13 @@ impl Session {
     fn end(&mut self) {
         self.link = Link::Stopped;
         let reason = "the agent was stopped".to_owned();
-        let away = Away::Stopped;
-        self.outputs.push_back(Output::Event(Event::Offline { reason, away, retry_in: None }));
+        let cause = OfflineCause::Stopped;
+        self.outputs.push_back(Output::Event(Event::Offline { reason, cause, retry_in: None }));
         self.outputs.push_back(Output::Stopped);
     }
 }
 
-/// What may be said before the server answered the hello.
-fn is_early(body: &ToServer) -> bool {
+/// Whether a message may be sent before `hello_ack`.
+fn is_allowed_before_ack(body: &ToServer) -> bool {
     matches!(body, ToServer::Ping(_) | ToServer::Pong(_))
 }

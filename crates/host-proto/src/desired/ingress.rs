@@ -26,7 +26,6 @@ pub struct Ingress {
     pub trusted_proxies: Vec<String>,
     /// Thumbprint of the ACME account key, which is all that a host needs to answer HTTP-01 challenges.
     pub acme_thumbprint: String,
-    /// The routes.
     pub routes: Vec<HttpRoute>,
     /// The services whose requests go to a Collector, as `project/service`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -92,7 +91,7 @@ impl Default for Domain {
 }
 
 impl Domain {
-    /// What must be unique among all domains.
+    /// The key that must be unique among all domains.
     pub fn key(&self) -> (&str, &str) {
         (&self.name, &self.path)
     }

@@ -1,4 +1,4 @@
-//! Networks, firewall, peers, names and routes of a desired state.
+//! Network, firewall, peer, DNS and route sections of the desired state.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -7,80 +7,75 @@ use serde::{Deserialize, Serialize};
 use crate::id::{CertificateId, HostId, NetworkId, ProjectId, ReplicaId, RouteId, RuleId, ServiceId};
 use crate::secret::Secret;
 
-/// A network of a project on this host: one bridge of the engine.
+/// A project network on this host, backed by one engine bridge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
-    /// Its identifier, kept as a label. Another one when anything below changes that an engine keeps (R35): all but `egress`.
+    /// Stored as a label. Changes whenever a field that the engine stores changes (R35), i.e. any field except
+    /// `egress`.
     pub id: NetworkId,
-    /// The engine's name for it.
+    /// Network name in the engine.
     pub name: String,
-    /// The interface's name: at most 15 bytes.
+    /// Bridge interface name, at most 15 bytes.
     pub bridge: String,
-    /// Whose it is.
     pub project_id: ProjectId,
-    /// The project's name, as it stands in DNS.
+    /// Project name as used in DNS.
     pub project: String,
-    /// Its addresses, as `10.208.4.0/24`.
+    /// Subnet in CIDR notation, such as `10.208.4.0/24`.
     pub subnet: String,
-    /// The bridge's own address: what containers ask for names.
+    /// Bridge address, which containers use as their DNS server.
     pub gateway: Ipv4Addr,
-    /// Largest packet in bytes; the engine's default when absent.
+    /// MTU in bytes. Defaults to the engine's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mtu: Option<u32>,
-    /// Whether its containers may reach what lies outside the project.
+    /// Egress policy for the network's containers.
     #[serde(default)]
     pub egress: Egress,
-    /// The interface that the engine shall trust to deliver for containers (R47).
+    /// Host interface that the engine trusts to route directly to containers (R47).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trusted_interface: Option<String>,
-    /// Whether the host answers names on the gateway.
-    #[serde(default = "yes")]
+    /// Whether the host serves DNS on the gateway address.
+    #[serde(default = "default_true")]
     pub internal_dns: bool,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
-/// Whether containers may reach what lies outside their project.
+/// Whether containers may connect to addresses outside their project.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Egress {
-    /// The world, but no other project and no service of a host.
+    /// Allows external traffic, except to other projects and host services.
     #[default]
     Allow,
-    /// Nothing.
+    /// Blocks all external traffic.
     Deny,
-    /// A later version's word: treated as `Deny`.
+    /// A value from a newer version, treated as `Deny`.
     #[serde(other)]
     Unknown,
 }
 
-/// What may pass beside what the networks say. What no rule names is refused.
+/// A firewall rule in addition to those implied by the networks. Unmatched traffic is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirewallRule {
-    /// Its identifier.
     pub id: RuleId,
-    /// Where it stands.
     pub chain: Chain,
-    /// What happens.
     pub action: Action,
-    /// Which protocol; every when absent.
+    /// Matches all protocols if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proto: Option<Protocol>,
-    /// Who sends.
-    pub src: Where,
-    /// Who receives.
-    pub dst: Where,
-    /// Destination ports; every when empty.
+    pub src: AddressMatch,
+    pub dst: AddressMatch,
+    /// Destination ports. Matches all ports if empty.
     #[serde(default)]
     pub ports: Vec<PortRange>,
-    /// Why it is there, for people.
+    /// Human-readable purpose of the rule.
     #[serde(default)]
     pub comment: String,
 }
 
-/// Where a rule stands.
+/// The chain that a rule belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Chain {
@@ -92,20 +87,19 @@ pub enum Chain {
     NetOut,
     /// From networks to the host itself.
     HostIn,
-    /// A later version's word: the rule is reported as not applied.
+    /// A value from a newer version. The rule is reported as not applied.
     #[serde(other)]
     Unknown,
 }
 
-/// What a rule does.
+/// The verdict of a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Passes.
     Accept,
-    /// Is refused with an answer, so that the sender knows at once.
+    /// Rejects with a response, so that the sender fails fast.
     Reject,
-    /// A later version's word: treated as `Reject`.
+    /// A value from a newer version, treated as `Reject`.
     #[serde(other)]
     Unknown,
 }
@@ -114,69 +108,62 @@ pub enum Action {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Protocol {
-    /// TCP.
     Tcp,
-    /// UDP.
     Udp,
 }
 
-/// One end of a rule.
+/// Source or destination of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Where {
-    /// Everything.
+pub enum AddressMatch {
     Any,
-    /// A block of addresses, as `10.208.4.0/24`.
+    /// A CIDR block, such as `10.208.4.0/24`.
     Cidr(String),
     /// A network of this host.
     Network(NetworkId),
 }
 
-/// Ports from `first` to `last`, both included.
+/// An inclusive port range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortRange {
-    /// First port.
     pub first: u16,
-    /// Last port.
     pub last: u16,
 }
 
 /// Another host of the mesh.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
-    /// Who it is.
     pub host_id: HostId,
-    /// Its WireGuard key in base64; peers are matched by all of it (R55).
+    /// WireGuard public key in base64. Peers are matched by the full key (R55).
     pub public_key: String,
-    /// The addresses behind it.
+    /// Addresses routed to this peer.
     pub allowed_ips: Vec<String>,
-    /// Where it may be reached, best first.
+    /// Candidate endpoints, in order of preference.
     #[serde(default)]
     pub endpoints: Vec<SocketAddr>,
-    /// Seconds between packets that keep a way through NAT open; none when 0.
+    /// NAT keepalive interval in seconds; 0 disables it.
     #[serde(default)]
     pub keepalive_s: u16,
     /// The host that relays to it (R54).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub via_host_id: Option<HostId>,
-    /// A key shared by the two.
+    /// WireGuard pre-shared key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub psk: Option<Secret>,
 }
 
-/// What names the containers can ask for. The snapshot is the only writer: it replaces what was there (R60).
+/// DNS configuration for containers. Each snapshot replaces it entirely; there is no other writer (R60).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Dns {
-    /// The zone below which projects have their names: `web.<project>.<domain>`.
+    /// Parent zone of project names: `web.<project>.<domain>`.
     pub domain: String,
-    /// How long an answer may be kept, in seconds (R59: 2 to 5).
+    /// Record TTL in seconds (R59: 2 to 5).
     pub ttl_s: u32,
-    /// The records.
     pub records: Vec<DnsRecord>,
-    /// Where other names are asked for; the host's own servers when empty (R58).
+    /// Upstream resolvers for other names. Defaults to the host's resolvers if empty (R58).
     pub upstreams: Vec<SocketAddr>,
-    /// The stable addresses that stand in for those in `records`. Only for a host with [`SERVICE_ADDRESSES`].
+    /// Stable addresses that replace those in `records`. Only sent to hosts with the `SERVICE_ADDRESSES` feature.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub service_addresses: Vec<ServiceAddress>,
 }
@@ -193,7 +180,7 @@ impl Default for Dns {
     }
 }
 
-/// The feature of a host that serves [`ServiceAddress`]es.
+/// Feature flag of hosts that support `ServiceAddress`.
 pub const SERVICE_ADDRESSES: &str = "service-addresses";
 
 /// An address of a service that outlives its replicas. The host translates it for the containers of one network.
@@ -201,11 +188,10 @@ pub const SERVICE_ADDRESSES: &str = "service-addresses";
 pub struct ServiceAddress {
     /// The address, in the network's subnet.
     pub ip: Ipv4Addr,
-    /// The network.
     pub network_id: NetworkId,
     /// The service. Its replicas resolve each other to their own addresses.
     pub service_id: ServiceId,
-    /// The replicas that it stands for, in DNS answers and as their source address.
+    /// Replica addresses that it replaces, in DNS answers and as the source address.
     pub replicas: Vec<Ipv4Addr>,
     /// Where new connections go, round robin. Without backends they are refused.
     pub backends: Vec<Ipv4Addr>,
@@ -214,19 +200,16 @@ pub struct ServiceAddress {
     pub stateful: bool,
 }
 
-/// A name within a project.
+/// A DNS record within a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DnsRecord {
-    /// The project that may ask.
+    /// The project that can resolve it.
     pub project_id: ProjectId,
-    /// The name without the project's and the zone's: `web`, `web-1`.
+    /// Name without the project and zone suffix: `web`, `web-1`.
     pub name: String,
-    /// Which kind.
     #[serde(rename = "type")]
     pub kind: RecordType,
-    /// The answers.
     pub values: Vec<DnsValue>,
-    /// In which order they are given.
     #[serde(default)]
     pub policy: DnsPolicy,
     /// Whether reverse lookups ignore this name.
@@ -234,7 +217,7 @@ pub struct DnsRecord {
     pub forward_only: bool,
 }
 
-/// Which kind of record.
+/// DNS record type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RecordType {
     /// IPv4 addresses.
@@ -242,92 +225,84 @@ pub enum RecordType {
     /// IPv6 addresses.
     #[serde(rename = "AAAA")]
     Aaaa,
-    /// A later version's word: not served.
+    /// A value from a newer version. The record is not served.
     #[serde(other)]
     Unknown,
 }
 
-/// One answer.
+/// One address of a DNS record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DnsValue {
-    /// The address.
     pub ip: IpAddr,
-    /// The network that the address is of: only its containers get this answer.
+    /// The network of the address. Only its containers receive this answer.
     pub network_id: NetworkId,
-    /// Where it lives.
+    /// The host that has the address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_id: Option<HostId>,
 }
 
-/// In which order answers are given.
+/// Order of the addresses in a DNS response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DnsPolicy {
-    /// Another order each time.
+    /// Shuffled for each response.
     #[default]
     Shuffle,
-    /// Those of this host first.
+    /// Addresses on this host first.
     Nearest,
-    /// A later version's word: treated as `Shuffle`.
+    /// A value from a newer version, treated as `Shuffle`.
     #[serde(other)]
     Unknown,
 }
 
-/// A port or name that traffic comes in by. Ports that a service publishes are routes of kind `tcp` and `udp`.
+/// An ingress port or hostname. Published service ports are routes of kind `tcp` or `udp`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Route {
-    /// Its identifier.
     pub id: RouteId,
-    /// What kind of traffic.
     pub kind: RouteKind,
-    /// Where the host listens for `tcp` and `udp`; every address when absent.
+    /// Listen address for `tcp` and `udp`. Defaults to all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen_ip: Option<IpAddr>,
-    /// On which port; needed for `tcp` and `udp`.
+    /// Listen port. Required for `tcp` and `udp`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen_port: Option<u16>,
-    /// Names, for `http`.
+    /// Hostnames, for `http`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
-    /// Who answers. Empty: connections are refused.
+    /// Backends. If empty, connections are refused.
     pub upstreams: Vec<Upstream>,
 }
 
-/// What kind of traffic a route carries.
+/// The protocol of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RouteKind {
-    /// HTTP, by name.
+    /// HTTP, routed by hostname.
     Http,
     /// TCP connections.
     Tcp,
     /// UDP packets.
     Udp,
-    /// A later version's word: reported as not applied.
+    /// A value from a newer version. The route is reported as not applied.
     #[serde(other)]
     Unknown,
 }
 
-/// A replica that answers for a route.
+/// A backend replica of a route.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Upstream {
-    /// Which.
     pub replica_id: ReplicaId,
-    /// Its address.
     pub ip: IpAddr,
-    /// Its port.
     pub port: u16,
 }
 
 /// A certificate for routes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    /// Its identifier.
     pub id: CertificateId,
-    /// The names that it is for.
+    /// DNS names that the certificate covers.
     pub names: Vec<String>,
     /// Certificate and intermediates.
     pub chain_pem: String,
-    /// Its private key.
     pub key_pem: Secret,
 }

@@ -1,4 +1,4 @@
-//! A container that should exist.
+//! Replica specification: the desired state of one container.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -9,87 +9,73 @@ use super::EngineOverrides;
 use crate::id::{FileId, NetworkId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use crate::secret::Secret;
 
-/// A container that should exist. `spec_hash` stands for all that an engine cannot change in a running container: a
-/// container with another hash is another container, and has another replica id.
+/// The desired state of one container. `spec_hash` covers everything that the engine cannot change in a running
+/// container, so a different hash means a different container with a different replica id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaSpec {
-    /// Which replica.
     pub replica_id: ReplicaId,
-    /// Of which service.
     pub service_id: ServiceId,
-    /// In which release.
     pub release_id: ReleaseId,
-    /// The project's name, for labels and people.
+    /// Project name, for labels and display.
     pub project: String,
-    /// The service's name, for labels and people.
+    /// Service name, for labels and display.
     pub service: String,
     /// The replica's number within the service, from 1.
     pub number: u32,
-    /// The container's name at the engine.
+    /// Container name in the engine.
     pub name: String,
-    /// SHA-256 over what the container is made of; made by the control plane, compared by the host (R27).
+    /// SHA-256 of the container configuration. Computed by the control plane and compared by the host (R27).
     pub spec_hash: String,
-    /// Whether it should run.
     #[serde(default)]
     pub desired: DesiredRun,
-    /// What it is.
     #[serde(default)]
     pub kind: Kind,
-    /// What it runs.
     pub image: Image,
-    /// Arguments; those of the image when absent.
+    /// Overrides the image's command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Vec<String>>,
-    /// Program; that of the image when absent.
+    /// Overrides the image's entrypoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entrypoint: Option<Vec<String>>,
-    /// Working directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workdir: Option<String>,
     /// User, as `name`, `uid` or `uid:gid`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Its own name for itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
     /// Environment; values may be secret.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, Secret>,
-    /// Volumes, files and memory that it sees.
+    /// Volume, file, tmpfs and bind mounts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<Mount>,
-    /// Networks that it stands in; the first one is its way out.
+    /// Attached networks. The first provides the default route.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<Attachment>,
-    /// More names that it knows, as `name:address`.
+    /// Additional `/etc/hosts` entries, as `name:address`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extra_hosts: Vec<String>,
-    /// What it may use.
     #[serde(default)]
     pub resources: Resources,
-    /// What the engine does when it ends.
     #[serde(default)]
     pub restart: Restart,
-    /// How one knows that it works.
     #[serde(default)]
     pub health: Health,
-    /// How it is stopped.
     #[serde(default)]
     pub stop: Stop,
-    /// Which goes first when it is replaced; for people, the control plane decides.
+    /// Informational only: the control plane decides the replacement order.
     #[serde(default)]
     pub update_order: UpdateOrder,
-    /// Labels of its owner's; ours are added and cannot be overridden.
+    /// User-defined labels. Muster's labels are added and cannot be overridden.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
-    /// How much of what it prints is kept.
     #[serde(default)]
     pub logging: Logging,
-    /// What it is allowed.
     #[serde(default)]
     pub security: Security,
-    /// Whether a small init reaps its children.
-    #[serde(default = "yes")]
+    /// Whether to run an init process that reaps children.
+    #[serde(default = "default_true")]
     pub init: bool,
     /// Replicas of other services that must be ready before it is started the first time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -113,12 +99,12 @@ pub struct ReplicaSpec {
     /// After a boot, it starts only once a fresh state lists it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wait_for_server: bool,
-    /// Its part in its project's telemetry.
+    /// The replica's role in its project's telemetry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub telemetry: Option<super::telemetry::Telemetry>,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
@@ -126,76 +112,71 @@ fn yes() -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DesiredRun {
-    /// It runs.
     #[default]
     Running,
-    /// It exists and does not run.
+    /// The container exists but is stopped.
     Stopped,
-    /// It exists. Only a `job` request starts it, and only once.
+    /// The container exists. Only a `job` request starts it, and only once.
     Job,
-    /// It does not exist.
+    /// The container is removed.
     Absent,
-    /// A later version's word: left as it is.
+    /// A value from a newer version. The container is left unchanged.
     #[serde(other)]
     Unknown,
 }
 
-/// What a replica is.
+/// The kind of workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// One of several, or of one.
+    /// A service with any number of replicas.
     #[default]
     Service,
-    /// Never two at a time, never moved without a person (OFF-2).
+    /// At most one instance runs, and only an operator can move it (OFF-2).
     Singleton,
-    /// A later version's word: treated as `Service`.
+    /// A value from a newer version, treated as `Service`.
     #[serde(other)]
     Unknown,
 }
 
-/// What a replica runs.
+/// A replica's image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
-    /// The reference that a person wrote, for people and for pulling.
+    /// The reference as the user wrote it, for display and pulling.
     #[serde(rename = "ref")]
     pub reference: String,
-    /// `sha256:…` of the manifest where a registry gave one, or the image's id when it was made on the host (R44).
+    /// Manifest digest (`sha256:…`) if the registry returned one, or the image id if it was built on the host (R44).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// When it is pulled.
     #[serde(default)]
     pub pull: Pull,
 }
 
-/// When an image is pulled.
+/// Image pull policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pull {
-    /// When the host has none.
+    /// Pull if the image is not on the host.
     #[default]
     Missing,
-    /// Before the container is made.
+    /// Pull before creating the container.
     Always,
     /// Never: the host must have it.
     Never,
-    /// A later version's word: treated as `Missing`.
+    /// A value from a newer version, treated as `Missing`.
     #[serde(other)]
     Unknown,
 }
 
-/// Something that a replica sees in its file system.
+/// A container mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
-    /// What.
     #[serde(flatten)]
     pub source: MountSource,
-    /// Where, an absolute path.
+    /// Absolute path in the container.
     pub target: String,
-    /// Whether it may only read.
     #[serde(default)]
     pub read_only: bool,
-    /// How it is mounted.
     #[serde(default, skip_serializing_if = "MountOptions::is_empty")]
     pub options: MountOptions,
 }
@@ -227,50 +208,43 @@ impl MountOptions {
     }
 }
 
-/// What is mounted.
+/// The source of a mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum MountSource {
-    /// A volume of this state.
-    Volume {
-        /// Which.
-        volume_id: VolumeId,
-    },
-    /// A file of this state.
-    File {
-        /// Which.
-        file_id: FileId,
-    },
-    /// Memory.
+    /// A volume from the desired state.
+    Volume { volume_id: VolumeId },
+    /// A file from the desired state.
+    File { file_id: FileId },
+    /// An in-memory file system.
     Tmpfs {
-        /// At most this many bytes; the kernel's default when absent.
+        /// Size limit in bytes. Defaults to the kernel's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         size_bytes: Option<u64>,
     },
-    /// A path of the host, where its operator allows that.
+    /// A bind mount, if the host's operator allows it.
     HostPath {
         /// Absolute.
         path: String,
     },
 }
 
-/// A network that a replica stands in.
+/// A replica's attachment to a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
-    /// Which.
     pub network_id: NetworkId,
-    /// Its address there.
+    /// The replica's address in the network.
     pub ip: Ipv4Addr,
-    /// More names for it there; they are records of the state's DNS too.
+    /// Network aliases. They also appear as DNS records in the desired state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
 }
 
-/// What a replica may use. Absent: no limit of ours.
+/// Resource limits of a replica. For an absent field, Muster sets no limit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Resources {
-    /// Thousandths of a processor.
+    /// CPU limit in millicores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_millis: Option<u64>,
     /// Memory in bytes.
@@ -279,45 +253,42 @@ pub struct Resources {
     /// Memory and swap together in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_swap_bytes: Option<u64>,
-    /// Memory that it should have at least, in bytes: for placement.
+    /// Memory reservation in bytes, used for placement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_reserved_bytes: Option<u64>,
-    /// Processes and threads.
+    /// Maximum number of processes and threads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pids: Option<u64>,
-    /// Bytes of /dev/shm.
+    /// Size of `/dev/shm` in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shm_bytes: Option<u64>,
-    /// Limits by name.
+    /// Ulimits by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ulimits: BTreeMap<String, Ulimit>,
 }
 
-/// A limit of the kernel's.
+/// A kernel resource limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ulimit {
-    /// What holds.
     pub soft: i64,
-    /// How far it may be raised.
     pub hard: i64,
 }
 
-/// What the engine does when a container ends.
+/// Restart behaviour when a container exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Restart {
-    /// Whether.
     pub policy: RestartPolicy,
-    /// How often at most, for `on_failure`.
+    /// Maximum number of restarts for `on_failure`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_retries: Option<u32>,
 }
 
-/// Whether an engine starts a container again.
+/// Container restart policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestartPolicy {
-    /// Always, also after a boot, until it is stopped on purpose (R38).
+    /// Always, including after a reboot, unless explicitly stopped (R38).
     #[default]
     UnlessStopped,
     /// As `UnlessStopped`, until it exits with 0 by itself. Only that exit is reported with code 0.
@@ -326,27 +297,26 @@ pub enum RestartPolicy {
     OnFailure,
     /// Never.
     No,
-    /// A later version's word: treated as `UnlessStopped`.
+    /// A value from a newer version, treated as `UnlessStopped`.
     #[serde(other)]
     Unknown,
 }
 
-/// How one knows that a replica works. Times in milliseconds.
+/// Health check configuration. Durations are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Health {
-    /// What is asked.
     #[serde(flatten)]
     pub check: HealthCheck,
-    /// Between two questions.
+    /// Interval between checks.
     pub interval_ms: u64,
-    /// For an answer.
+    /// Timeout for one check.
     pub timeout_ms: u64,
-    /// Failures do not count this long after the start.
+    /// Period after startup during which failures are not counted.
     pub start_period_ms: u64,
-    /// So many failures in a row make it unhealthy.
+    /// Consecutive failures that mark the replica unhealthy.
     pub retries: u32,
-    /// So many successes in a row make it healthy, for `http` and `tcp` (R68).
+    /// Consecutive successes that mark it healthy, for `http` and `tcp` (R68).
     pub success_threshold: u32,
     /// Request headers of an `http` check, including `Host`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -367,36 +337,32 @@ impl Default for Health {
     }
 }
 
-/// What is asked to know whether a replica works.
+/// The kind of health check.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(tag = "check", rename_all = "snake_case")]
 pub enum HealthCheck {
-    /// What the image says; nothing when it says nothing.
+    /// Uses the image's health check, if any.
     #[default]
     None,
-    /// Nothing, even if the image says something.
+    /// No health check, even if the image defines one.
     Disabled,
     /// A command within the container, run by the engine.
     Exec {
-        /// With `CMD` or `CMD-SHELL` first, as the engine wants it.
+        /// Starts with `CMD` or `CMD-SHELL`, as the Engine API requires.
         command: Vec<String>,
     },
     /// A request by the host to the container's address.
     Http {
         /// Path with a leading slash.
         path: String,
-        /// Port.
         port: u16,
-        /// Statuses that are right; 200 to 399 when empty.
+        /// Accepted status codes; 200 to 399 if empty.
         #[serde(default)]
         expect: Vec<u16>,
     },
     /// A connection by the host to the container's address.
-    Tcp {
-        /// Port.
-        port: u16,
-    },
-    /// A later version's word: treated as `None`.
+    Tcp { port: u16 },
+    /// A value from a newer version, treated as `None`.
     #[serde(other)]
     Unknown,
 }
@@ -405,10 +371,10 @@ pub enum HealthCheck {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stop {
-    /// The signal; the image's own when absent.
+    /// Stop signal. Defaults to the image's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
-    /// How long it may take before it is killed, in milliseconds.
+    /// Grace period before the container is killed, in milliseconds.
     pub grace_ms: u64,
 }
 
@@ -418,27 +384,27 @@ impl Default for Stop {
     }
 }
 
-/// Which goes first when a replica is replaced.
+/// Order of operations when a replica is replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UpdateOrder {
-    /// The new one works before the old one goes.
+    /// The new replica is ready before the old one stops.
     #[default]
     StartFirst,
-    /// Never two at a time.
+    /// The old replica stops first, so the two never overlap.
     StopFirst,
-    /// A later version's word: treated as `StopFirst`.
+    /// A value from a newer version, treated as `StopFirst`.
     #[serde(other)]
     Unknown,
 }
 
-/// How much of what a replica prints is kept on its host.
+/// Log retention for a replica on its host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Logging {
-    /// Bytes of one file.
+    /// Maximum size of one log file.
     pub max_size_bytes: u64,
-    /// Files.
+    /// Maximum number of log files.
     pub max_files: u32,
 }
 
@@ -448,21 +414,21 @@ impl Default for Logging {
     }
 }
 
-/// What a replica is allowed.
+/// Security options of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Security {
-    /// Capabilities beyond the engine's usual ones.
+    /// Capabilities added to the engine's defaults.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cap_add: Vec<String>,
-    /// Capabilities that it does not get.
+    /// Capabilities to drop.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cap_drop: Vec<String>,
-    /// Whether its own file system is read-only.
+    /// Whether the root file system is read-only.
     pub read_only_root: bool,
-    /// Whether it may not gain privileges by setuid programs.
+    /// Prevents privilege escalation through setuid binaries.
     pub no_new_privileges: bool,
-    /// Kernel settings of its namespaces.
+    /// Namespaced kernel parameters.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sysctls: BTreeMap<String, String>,
 }

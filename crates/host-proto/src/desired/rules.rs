@@ -1,4 +1,4 @@
-//! Access rules of a route, and the wire form that keeps a reader that does not know them from serving it.
+//! Route access rules, and a wire format that prevents older readers from serving a route without enforcing them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::canary::Split;
 use crate::id::ServiceId;
 use crate::secret::Secret;
 
-/// What applies to the requests under a path prefix.
+/// Access rules for the requests under a path prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AccessRules {
@@ -27,7 +27,7 @@ pub struct AccessRules {
     pub headers: BTreeMap<String, String>,
 }
 
-/// A service that is asked through its own route.
+/// An authentication service, reached through its own route.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ForwardAuth {

@@ -1,5 +1,5 @@
-//! The sections of a desired state and their hashes: what a host has applied is compared by them, and a state whose
-//! hashes are all the same need not travel again (R26).
+//! Sections of the desired state and their hashes. The hashes identify what a host has applied, so a state whose hashes
+//! all match is not sent again (R26).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,25 +16,19 @@ pub type SectionHashes = BTreeMap<Section, String>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Section {
-    /// Networks.
     Networks,
-    /// Firewall.
     Firewall,
     /// Mesh peers.
     Peers,
-    /// Volumes.
     Volumes,
     /// Files and secrets.
     Files,
     /// Containers.
     Replicas,
-    /// Routes.
     Routes,
-    /// Certificates.
     Certificates,
-    /// Names.
     Dns,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
@@ -77,8 +71,8 @@ impl fmt::Display for Section {
 }
 
 impl DesiredState {
-    /// Computes the hash of each section. The sender does that once and sends them along; a receiver echoes what it was
-    /// sent, since it may know fewer fields than the sender.
+    /// Computes the hash of each section. The sender does this once and includes the hashes. The receiver echoes them
+    /// instead of recomputing, since it may know fewer fields than the sender.
     pub fn compute_hashes(&self) -> Result<SectionHashes, serde_json::Error> {
         let mut hashes = SectionHashes::new();
         for section in Section::ALL {
@@ -87,14 +81,15 @@ impl DesiredState {
         Ok(hashes)
     }
 
-    /// Fills in the hash of each section, and gives what [`DesiredState::digest`] gives.
+    /// Fills in the section hashes and returns the same value as `digest`.
     pub fn seal(&mut self) -> String {
-        // Serializing cannot fail: every map of the document has texts as keys.
+        // Serialization cannot fail: all map keys are strings.
         self.section_hashes = self.compute_hashes().unwrap_or_default();
         self.digest_with(&self.section_hashes)
     }
 
-    /// One hash over all that a host could notice, numbers left out: two states with the same digest ask for the same.
+    /// Returns a hash of everything that affects a host, excluding the generation. States with equal digests are
+    /// equivalent.
     pub fn digest(&self) -> String {
         self.digest_with(&self.compute_hashes().unwrap_or_default())
     }

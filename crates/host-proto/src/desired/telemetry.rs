@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 /// The Collector's port for OTLP over HTTP.
 pub const OTLP_HTTP_PORT: u16 = 4318;
-/// Where a Collector's container has the host's `muster` binary.
-pub const PROGRAM: &str = "/.muster";
+/// Path of the host's `muster` binary inside a Collector container.
+pub const BINARY_PATH: &str = "/.muster";
 
-/// A replica's part in its project's telemetry.
+/// A replica's role in its project's telemetry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "role", rename_all = "snake_case")]
 pub enum Telemetry {
@@ -19,9 +19,9 @@ pub enum Telemetry {
         /// The attributes of its resource.
         resource: BTreeMap<String, String>,
     },
-    /// It is that Collector.
+    /// The replica is the project's Collector.
     Collector,
-    /// A later version's role.
+    /// A role from a newer version.
     #[serde(other)]
     Unknown,
 }

@@ -1,14 +1,15 @@
-//! What the options of a volume make of it. The engine's local driver hands them to `mount` as root, so that they could
-//! show a container anything of its host: only what is known to be harmless is, and a path of the host is called that.
+//! Classifies volumes by their driver options. The engine's local driver passes the options to `mount` as root, which
+//! could expose any part of the host to a container. Only options known to be safe are allowed, and bind mounts are
+//! identified as host paths.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Options of a file system in memory.
-const MEMORY: &[&str] = &["gid", "mode", "nr_inodes", "size", "uid"];
-/// Options of a file system of another machine. None names a file of the host.
-const REMOTE: &[&str] = &[
+/// Allowed tmpfs options.
+const TMPFS_OPTIONS: &[&str] = &["gid", "mode", "nr_inodes", "size", "uid"];
+/// Allowed NFS and CIFS options. None refers to a file on the host.
+const REMOTE_OPTIONS: &[&str] = &[
     "ac",
     "acl",
     "acregmax",
@@ -67,66 +68,70 @@ const REMOTE: &[&str] = &[
     "vers",
     "wsize",
 ];
-/// What all of them may say.
-const ANY: &[&str] = &["noatime", "nodev", "nodiratime", "noexec", "nosuid", "relatime", "ro", "rw"];
+/// Options allowed for every type.
+const COMMON_OPTIONS: &[&str] =
+    &["noatime", "nodev", "nodiratime", "noexec", "nosuid", "relatime", "ro", "rw"];
 
-/// What a volume is.
+/// The storage behind a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VolumeKind<'a> {
-    /// A directory of the engine's own.
+    /// A directory managed by the engine.
     Directory,
-    /// A file system in memory.
+    /// A tmpfs.
     Memory,
-    /// A directory of another machine, by NFS or CIFS.
+    /// An NFS or CIFS share.
     Remote,
-    /// This path of the host, which the host has to allow. It is absolute and climbs nowhere.
+    /// A host path, which the host must allow. It is absolute and contains no `..`.
     HostPath(&'a str),
-    /// Something that a service may not have; why, for people.
+    /// Not allowed, with a human-readable reason.
     Refused(String),
 }
 
-/// What options of the engine's local driver make of a volume.
+/// Classifies a volume by its local driver options.
 pub fn volume_kind(options: &BTreeMap<String, String>) -> VolumeKind<'_> {
     let get = |key: &str| options.get(key).map_or("", String::as_str);
     if let Some(key) = options.keys().find(|key| !matches!(key.as_str(), "type" | "device" | "o")) {
         return VolumeKind::Refused(format!("unsupported option {key:?}; use type, device or o"));
     }
     let device = get("device");
-    let words: Vec<&str> = get("o").split(',').map(str::trim).filter(|word| !word.is_empty()).collect();
+    let mount_options: Vec<&str> =
+        get("o").split(',').map(str::trim).filter(|option| !option.is_empty()).collect();
     let kind = match get("type") {
-        "" | "none" if words.iter().any(|word| matches!(*word, "bind" | "rbind")) => {
-            let others = words.iter().find(|word| !matches!(**word, "bind" | "rbind") && !ANY.contains(word));
-            return others.map_or_else(|| host_path(device), |word| unknown(word));
+        "" | "none" if mount_options.iter().any(|option| matches!(*option, "bind" | "rbind")) => {
+            let others = mount_options
+                .iter()
+                .find(|option| !matches!(**option, "bind" | "rbind") && !COMMON_OPTIONS.contains(option));
+            return others.map_or_else(|| host_path(device), |option| unsupported_option(option));
         }
         "" if options.is_empty() => return VolumeKind::Directory,
-        "tmpfs" => (VolumeKind::Memory, MEMORY, matches!(device, "" | "tmpfs"), "tmpfs"),
-        "nfs" | "nfs4" => (VolumeKind::Remote, REMOTE, device.starts_with(":/"), ":/path"),
-        "cifs" => (VolumeKind::Remote, REMOTE, device.starts_with("//"), "//server/share"),
+        "tmpfs" => (VolumeKind::Memory, TMPFS_OPTIONS, matches!(device, "" | "tmpfs"), "tmpfs"),
+        "nfs" | "nfs4" => (VolumeKind::Remote, REMOTE_OPTIONS, device.starts_with(":/"), ":/path"),
+        "cifs" => (VolumeKind::Remote, REMOTE_OPTIONS, device.starts_with("//"), "//server/share"),
         other => {
             return VolumeKind::Refused(format!(
                 "unsupported type {other:?}; use tmpfs, nfs, nfs4 or cifs, or o: bind for a host path"
             ));
         }
     };
-    let (kind, known, device_fits, device_form) = kind;
-    if !device_fits {
+    let (kind, allowed, device_valid, device_form) = kind;
+    if !device_valid {
         return VolumeKind::Refused(format!("the device {device:?} must be {device_form}"));
     }
-    let name = |word: &str| word.split_once('=').map_or(word, |(name, _)| name).to_owned();
-    let stranger = words.iter().find(|word| {
-        let name = name(word);
-        !known.contains(&name.as_str()) && !ANY.contains(&name.as_str())
+    let name = |option: &str| option.split_once('=').map_or(option, |(name, _)| name).to_owned();
+    let unsupported = mount_options.iter().find(|option| {
+        let name = name(option);
+        !allowed.contains(&name.as_str()) && !COMMON_OPTIONS.contains(&name.as_str())
     });
-    stranger.map_or(kind, |word| unknown(&name(word)))
+    unsupported.map_or(kind, |option| unsupported_option(&name(option)))
 }
 
-fn unknown(word: &str) -> VolumeKind<'static> {
-    VolumeKind::Refused(format!("the mount option {word:?} in o is not on the allowlist"))
+fn unsupported_option(option: &str) -> VolumeKind<'static> {
+    VolumeKind::Refused(format!("the mount option {option:?} in o is not on the allowlist"))
 }
 
 fn host_path(path: &str) -> VolumeKind<'_> {
-    let plain = path.starts_with('/') && path.split('/').all(|part| part != "..");
-    if plain {
+    let valid = path.starts_with('/') && path.split('/').all(|part| part != "..");
+    if valid {
         VolumeKind::HostPath(path)
     } else {
         VolumeKind::Refused(format!("the device {path:?} must be an absolute path without \"..\""))
@@ -146,7 +151,7 @@ pub enum VolumeOrigin {
     External,
 }
 
-/// Whether a text is 64 lowercase hexadecimal digits: a SHA-256, or the engine's name for an anonymous volume.
+/// Whether `text` is 64 lowercase hexadecimal digits: a SHA-256, or the engine's name for an anonymous volume.
 pub fn is_sha256(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
@@ -188,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_to_be_harmless_is_told_from_paths_of_the_host() {
+    fn classifies_safe_volumes_and_host_paths() {
         assert_eq!(kind("", "", ""), "Directory");
         assert_eq!(kind("tmpfs", "tmpfs", "size=64m,uid=1000,noexec"), "Memory");
         assert_eq!(kind("nfs", ":/exports/data", "addr=10.0.0.9,rw,nfsvers=4,soft"), "Remote");
@@ -199,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_else_root_could_mount_is_refused() {
+    fn rejects_unsafe_mount_options() {
         for (type_, device, o) in [
             ("overlay", "overlay", "lowerdir=/etc:/usr/share"),
             ("proc", "proc", ""),
@@ -221,7 +226,7 @@ mod tests {
         ] {
             assert!(kind(type_, device, o).starts_with("Refused"), "{type_} {device} {o}");
         }
-        let odd = BTreeMap::from([("mountpoint".to_owned(), "/etc".to_owned())]);
-        assert!(matches!(volume_kind(&odd), VolumeKind::Refused(_)));
+        let unsupported_key = BTreeMap::from([("mountpoint".to_owned(), "/etc".to_owned())]);
+        assert!(matches!(volume_kind(&unsupported_key), VolumeKind::Refused(_)));
     }
 }

@@ -2,97 +2,95 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Something went wrong; `re` of its frame says with what. Carries no secret.
+/// An error report. The frame's `re` identifies the failed request. Never contains secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorMessage {
-    /// What.
     pub code: ErrorCode,
-    /// In words, for people.
+    /// Human-readable description.
     pub message: String,
-    /// Whether the connection ends with it.
+    /// Whether the connection is closed afterwards.
     #[serde(default)]
     pub fatal: bool,
-    /// When it may be tried again, in milliseconds.
+    /// Delay before a retry, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u64>,
 }
 
-/// What went wrong.
+/// Machine-readable error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ErrorCode {
-    /// Another machine is this host (CONNECT-7).
+    /// Another machine holds this host's identity (CONNECT-7).
     DuplicateHost,
     /// The token is not known.
     Unauthorized,
-    /// The token is too old.
+    /// The token has expired.
     TokenExpired,
     /// The operator removed this host.
     HostRemoved,
     /// No common version.
     UnsupportedProtocol,
-    /// Longer than the limit (REQ-11).
+    /// The message exceeds the size limit (REQ-11).
     MessageTooLarge,
-    /// Not a message.
+    /// The message is malformed.
     BadMessage,
-    /// A type that is not known here.
+    /// The message type is unknown to the receiver.
     UnsupportedType,
-    /// Nothing of that id is here.
+    /// The referenced id is unknown.
     UnknownId,
-    /// Another attempt is under way.
+    /// Another attempt is in progress.
     WrongAttempt,
-    /// Too much at once.
+    /// Too many concurrent operations.
     Busy,
-    /// Too often.
+    /// Too many requests.
     RateLimited,
-    /// Too late.
+    /// The request has expired.
     Expired,
-    /// Not there.
     NotFound,
-    /// Not allowed here.
+    /// The operation is not permitted.
     Refused,
-    /// The fault is here.
+    /// An internal error in the sender.
     Internal,
-    /// Not higher than what was applied (STATE-6).
+    /// The generation is not above the applied one (STATE-6).
     StaleGeneration,
-    /// Of another history.
+    /// The state belongs to another epoch.
     EpochMismatch,
-    /// More would have been removed than was allowed (R33).
+    /// The state would remove more than it allows (R33).
     RefusedRemovals,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// Why a WebSocket was closed, as its close code.
+/// WebSocket close codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CloseCode {
-    /// 1000: on purpose, nothing is wrong.
+    /// 1000: normal closure.
     Normal,
-    /// 1012: the server starts again; come back.
+    /// 1012: the server is restarting; reconnect.
     Restart,
     /// 1009: a message was too long.
     TooLarge,
-    /// 4000: three messages in a row were none.
+    /// 4000: three consecutive malformed messages.
     BadMessage,
-    /// 4001: another machine is this host.
+    /// 4001: another machine holds this host's identity.
     DuplicateHost,
-    /// 4002: the token is not, or no longer, good.
+    /// 4002: the token is invalid or expired.
     Unauthorized,
     /// 4003: the operator removed this host.
     HostRemoved,
     /// 4004: no common version.
     UnsupportedProtocol,
-    /// 4006: nothing was heard for 60 seconds (CONNECT-5).
+    /// 4006: nothing was received for 60 seconds (CONNECT-5).
     IdleTimeout,
-    /// 4009: the same machine connected anew (R14).
+    /// 4009: the same machine opened a newer connection (R14).
     Replaced,
-    /// 4010: the other side reads too slowly.
+    /// 4010: the peer reads too slowly.
     SlowConsumer,
 }
 
 impl CloseCode {
-    /// Its number.
+    /// Returns the numeric code.
     pub const fn number(self) -> u16 {
         match self {
             Self::Normal => 1000,
@@ -109,8 +107,8 @@ impl CloseCode {
         }
     }
 
-    /// The code of a number; `None` for those of others.
-    pub const fn of(number: u16) -> Option<Self> {
+    /// Returns `None` for codes that this protocol does not define.
+    pub const fn from_number(number: u16) -> Option<Self> {
         Some(match number {
             1000 => Self::Normal,
             1009 => Self::TooLarge,
@@ -127,7 +125,7 @@ impl CloseCode {
         })
     }
 
-    /// In words.
+    /// Returns the reason text for the close frame.
     pub const fn reason(self) -> &'static str {
         match self {
             Self::Normal => "goodbye",

@@ -7,19 +7,18 @@ use serde::{Deserialize, Serialize};
 use crate::canary::Comparison;
 use crate::id::{CertificateId, ReplicaId, ServiceId};
 use crate::secret::Secret;
-use crate::trim::{Trim, line};
+use crate::trim::{Trim, sanitize_line};
 
-/// Most backends in one [`IngressStatus`].
+/// Maximum number of backends in an `IngressStatus`.
 const MAX_BACKENDS: usize = 100_000;
-/// Most canary stages in one [`IngressStatus`].
+/// Maximum number of canary stages in an `IngressStatus`.
 const MAX_CANARIES: usize = 1_000;
-/// Longest failure message, in characters.
+/// Maximum length of a failure message, in characters.
 const MAX_REASON: usize = 1_000;
 
 /// An order succeeded. The server reads names and validity from the certificate itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertIssued {
-    /// The order.
     pub cert_id: CertificateId,
     /// The certificate, then its intermediates.
     pub chain_pem: String,
@@ -30,7 +29,6 @@ pub struct CertIssued {
 /// An order failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertFailed {
-    /// The order.
     pub cert_id: CertificateId,
     /// Decides the backoff.
     pub code: CertFailure,
@@ -73,7 +71,6 @@ pub struct IngressStatus {
 /// Requests for one service since a host's proxy started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceTraffic {
-    /// The service.
     pub service_id: ServiceId,
     /// Finished requests.
     pub requests: u64,
@@ -89,7 +86,7 @@ pub struct ServiceTraffic {
 
 impl Trim for CertFailed {
     fn trim(&mut self) {
-        line(&mut self.message, MAX_REASON);
+        sanitize_line(&mut self.message, MAX_REASON);
     }
 }
 

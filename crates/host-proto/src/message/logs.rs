@@ -1,27 +1,25 @@
-//! Lines that replicas print (REQ-3) and lines of the host's own (REQ-9). Times are microseconds since 1970: nanoseconds
-//! would not fit the 53 bits of a JSON number.
+//! Replica logs (REQ-3) and host agent logs (REQ-9). Timestamps are Unix microseconds, because nanoseconds do not fit
+//! the 53 bits of a JSON number.
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{QueryId, ReleaseId, ReplicaId, ServiceId, SubscriptionId};
 
-/// Give me lines.
+/// A request for past log lines.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsQuery {
-    /// Comes back with each answer.
+    /// Echoed in each response.
     pub query_id: QueryId,
-    /// Of which replicas.
     pub replica_ids: Vec<ReplicaId>,
-    /// Not before.
+    /// Inclusive lower time bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_us: Option<u64>,
-    /// Not after.
+    /// Inclusive upper time bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_us: Option<u64>,
-    /// From which end.
     #[serde(default)]
     pub direction: Direction,
-    /// At most so many lines, up to 5000.
+    /// Maximum number of lines, up to 5000.
     pub limit: u32,
     /// Only lines with this text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -31,58 +29,55 @@ pub struct LogsQuery {
     pub streams: Vec<LogStream>,
 }
 
-/// From which end lines are counted.
+/// The end of the log that `limit` counts from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
-    /// The last ones; they come in order of time all the same.
+    /// The newest lines, still in chronological order.
     #[default]
     Backward,
-    /// The first ones.
+    /// The oldest lines.
     Forward,
-    /// A later version's word: treated as `Backward`.
+    /// A value from a newer version, treated as `Backward`.
     #[serde(other)]
     Unknown,
 }
 
-/// Lines that were asked for; the last message of a query says `eof`.
+/// One batch of a query's result. The last batch has `eof` set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsResult {
-    /// Which query.
     pub query_id: QueryId,
-    /// Counts from 0.
+    /// Sequence number, from 0.
     pub seq: u64,
-    /// In order of time.
+    /// In chronological order.
     pub lines: Vec<LogLine>,
-    /// Whether it was the last.
+    /// Whether this is the last batch.
     pub eof: bool,
-    /// Why there are fewer than were asked for.
+    /// Why fewer lines were returned than requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub truncated_reason: Option<String>,
 }
 
-/// No more of a query.
+/// Cancels a log query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsCancel {
-    /// Which.
     pub query_id: QueryId,
 }
 
-/// Follow the lines of replicas.
+/// Subscribes to replica logs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsSubscribe {
-    /// Comes back with each batch.
+    /// Echoed in each batch.
     pub subscription_id: SubscriptionId,
-    /// Of these replicas.
     #[serde(default)]
     pub replica_ids: Vec<ReplicaId>,
-    /// Of all replicas of this service, also those to come.
+    /// Follows all current and future replicas of this service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_id: Option<ServiceId>,
-    /// Begin with so many lines of each, up to 1000.
+    /// Number of backlog lines per replica, up to 1000.
     #[serde(default)]
     pub tail: u32,
-    /// Begin here.
+    /// Start time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since_us: Option<u64>,
     /// Only lines with this text.
@@ -91,93 +86,83 @@ pub struct LogsSubscribe {
     /// Only these streams; both when empty.
     #[serde(default)]
     pub streams: Vec<LogStream>,
-    /// So many batches may be on their way (R81).
-    #[serde(default = "eight")]
+    /// Maximum number of unacknowledged batches (R81).
+    #[serde(default = "default_window_batches")]
     pub window_batches: u32,
 }
 
-fn eight() -> u32 {
+fn default_window_batches() -> u32 {
     8
 }
 
 /// A batch of lines, at most 64 KiB.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLines {
-    /// Of which subscription.
     pub subscription_id: SubscriptionId,
-    /// Counts from 1.
+    /// Sequence number, from 1.
     pub seq: u64,
-    /// In order of time for each replica.
+    /// In chronological order for each replica.
     pub lines: Vec<LogLine>,
-    /// So many were dropped before these, since nobody took the batches (R81).
+    /// Number of lines dropped before this batch because earlier batches were not acknowledged (R81).
     #[serde(default)]
     pub dropped: u64,
 }
 
-/// So many batches were taken.
+/// Acknowledges log batches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsAck {
-    /// Of which subscription.
     pub subscription_id: SubscriptionId,
-    /// Up to this one.
+    /// Acknowledges all batches up to this sequence number.
     pub seq: u64,
 }
 
-/// Follow no longer.
+/// Ends a log subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsUnsubscribe {
-    /// Which subscription.
     pub subscription_id: SubscriptionId,
 }
 
-/// A subscription is over.
+/// Reports that a subscription ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogsEnded {
-    /// Which.
     pub subscription_id: SubscriptionId,
-    /// Why.
     pub reason: EndReason,
-    /// In words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
 }
 
-/// Why a subscription is over.
+/// Why a subscription ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EndReason {
-    /// As asked.
     Unsubscribed,
-    /// Its replicas are gone.
+    /// Its replicas were removed.
     ReplicaRemoved,
-    /// The engine gives no lines.
+    /// The engine failed to provide logs.
     Error,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// A line that a replica printed.
+/// A replica's log line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLine {
-    /// When.
     pub ts_us: u64,
-    /// Which replica.
     pub replica_id: ReplicaId,
-    /// On which stream.
     pub stream: LogStream,
-    /// The text without its line end; bytes that are no UTF-8 make `b64` instead.
+    /// The text without its line ending. Invalid UTF-8 is sent in `b64` instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// The bytes in base64, when they are no UTF-8.
+    /// The bytes in base64, if they are not valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub b64: Option<String>,
-    /// The line goes on in the next one.
+    /// Whether the line continues in the next entry.
     #[serde(default)]
     pub partial: bool,
 }
 
-/// A stream of a container.
+/// A container output stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogStream {
@@ -185,40 +170,37 @@ pub enum LogStream {
     Out,
     /// Standard error.
     Err,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// The host's own last lines (REQ-9): every 30 seconds when there is something new, at once for `deploy`.
+/// Recent host agent log lines (REQ-9). New lines are sent every 30 seconds, or immediately for level `deploy`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostLogsTail {
-    /// Number of the first line; lines count from 1 since the agent's start. A number twice is the same line.
+    /// Sequence number of the first line, counted from 1 since the agent started. A repeated number is a duplicate
+    /// line.
     pub seq: u64,
     /// The lines, with secrets masked.
     pub lines: Vec<HostLogLine>,
 }
 
-/// A line of a host's own.
+/// A host agent log line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostLogLine {
-    /// When.
     pub ts_us: u64,
-    /// How bad.
     pub level: HostLogLevel,
-    /// Who says it.
     pub source: HostLogSource,
-    /// About which replica.
+    /// The related replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_id: Option<ReplicaId>,
-    /// About which release.
+    /// The related release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release_id: Option<ReleaseId>,
-    /// What.
     pub text: String,
 }
 
-/// How bad a line of a host's own is.
+/// Severity of a host agent log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HostLogLevel {
@@ -228,12 +210,12 @@ pub enum HostLogLevel {
     Warn,
     /// A step of a deployment.
     Deploy,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// Who wrote a line of a host's own.
+/// The component that produced a host log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HostLogSource {
@@ -241,11 +223,11 @@ pub enum HostLogSource {
     Agent,
     /// The engine.
     Docker,
-    /// What carries traffic.
+    /// The network data plane.
     Net,
     /// A replica.
     Replica,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }

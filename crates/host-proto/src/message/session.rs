@@ -9,125 +9,117 @@ use crate::id::SessionId;
 use crate::report::ReplicaReport;
 use crate::secret::Secret;
 
-/// A version of the protocol: another major is another URL, minors only add.
+/// A protocol version. Each major version has its own URL; minor versions are additive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ProtocolVersion {
-    /// What must be the same.
+    /// Must match on both sides.
     pub major: u16,
-    /// What the smaller of the two decides.
+    /// The lower of the two sides' values applies.
     pub minor: u16,
 }
 
 impl ProtocolVersion {
-    /// What this crate speaks.
+    /// The version that this crate implements.
     pub const CURRENT: Self = Self { major: 1, minor: 0 };
 }
 
 /// The first message of a host (CONNECT-3), at most five seconds after the upgrade.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Hello {
-    /// What it speaks.
     pub protocol: ProtocolVersion,
-    /// What it can: `deflate`, `logs`, `nft`, `netd`…
+    /// Supported features, such as `deflate`, `logs`, `nft` and `netd`.
     #[serde(default)]
     pub features: Vec<String>,
-    /// Which program.
     pub agent: AgentBuild,
-    /// Which machine.
     pub identity: Identity,
-    /// Its clock, RFC 3339; only to see how far it is off (R9).
+    /// The host's wall clock, RFC 3339. Used only to measure clock skew (R9).
     pub time_at: String,
-    /// What the machine is.
     pub facts: Facts,
-    /// In which epoch it applied something last.
+    /// Epoch of the last applied state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<String>,
-    /// What it applied last, 0 if nothing.
+    /// Last applied generation; 0 if none.
     #[serde(default)]
     pub generation: u64,
-    /// Which sections it has applied.
+    /// Hashes of the applied sections.
     #[serde(default)]
     pub section_hashes: SectionHashes,
-    /// Whether it runs from its cache.
+    /// Whether the host is running from its cached state.
     #[serde(default)]
     pub from_cache: bool,
-    /// How old that is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache_age_ms: Option<u64>,
-    /// Every container with our labels, also those that do not run.
+    /// Every container with Muster's labels, including stopped ones.
     #[serde(default)]
     pub replicas: Vec<ReplicaReport>,
-    /// Whether the list of replicas is true: false while the engine does not answer (R29).
-    #[serde(default = "yes")]
+    /// Whether `replicas` is reliable. False while the engine does not respond (R29).
+    #[serde(default = "default_true")]
     pub replicas_known: bool,
-    /// What else lives there; never touched.
+    /// Unmanaged resources on the host, which are never modified.
     #[serde(default)]
     pub foreign: Foreign,
 }
 
-fn yes() -> bool {
+fn default_true() -> bool {
     true
 }
 
-/// Which program speaks.
+/// Build information of the agent.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AgentBuild {
-    /// Its version.
     pub version: String,
-    /// The processor that it was built for: `x86_64`, `aarch64`.
+    /// Target architecture: `x86_64`, `aarch64`.
     pub arch: String,
-    /// The system: `linux`.
+    /// Target operating system: `linux`.
     pub os: String,
-    /// When it was started, RFC 3339.
+    /// Process start time, RFC 3339.
     pub started_at: String,
 }
 
-/// Which machine speaks (R11, R12).
+/// The identity of a machine (R11, R12).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// `/etc/machine-id`.
     pub machine_id: String,
-    /// Made at the first join.
+    /// Generated at the first join.
     pub instance_id: String,
-    /// The kernel's, another one at each boot.
+    /// The kernel's boot id, which changes at each boot.
     pub boot_id: String,
     /// WireGuard key in base64.
     pub wg_public_key: String,
-    /// What the last `hello_ack` gave; absent at the first.
+    /// The secret from the last `hello_ack`; absent on the first connection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_secret_prev: Option<Secret>,
 }
 
-/// What a machine is. All of it is for people and placement.
+/// Facts about a machine, used for display and placement.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Facts {
-    /// Its name.
     pub hostname: String,
-    /// The kernel's release.
+    /// Kernel release.
     pub kernel: String,
-    /// The processor: `x86_64`, `aarch64`.
+    /// CPU architecture: `x86_64`, `aarch64`.
     pub arch: String,
-    /// The system's name and version, as `Debian GNU/Linux 12 (bookworm)`.
+    /// OS name and version, such as `Debian GNU/Linux 12 (bookworm)`.
     pub os_release: String,
-    /// Processors.
     pub cpu_count: u32,
     /// Memory in bytes.
     pub memory_bytes: u64,
-    /// File systems that matter to us.
+    /// File systems that Muster uses.
     pub disk: Vec<Disk>,
-    /// The engine; absent while it does not answer.
+    /// Absent while the engine does not respond.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker: Option<DockerFacts>,
-    /// What carries the mesh.
+    /// WireGuard support.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wg: Option<WireGuardFacts>,
-    /// Addresses that the world can reach.
+    /// Publicly routable addresses.
     pub public_ips: Vec<IpAddr>,
     /// Other addresses.
     pub private_ips: Vec<IpAddr>,
-    /// What it runs in: `none`, `kvm`, `lxc`…
+    /// Virtualization type, such as `none`, `kvm` or `lxc`.
     pub virtualization: String,
     /// Whether the agent can be an ingress host.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -144,13 +136,12 @@ pub struct Facts {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Disk {
-    /// Where it is mounted.
+    /// Mount point.
     pub mount: String,
-    /// Bytes in all.
     pub total_bytes: u64,
-    /// Bytes that are free for us.
+    /// Bytes available to the agent.
     pub free_bytes: u64,
-    /// Which kind.
+    /// File system type.
     pub fs: String,
 }
 
@@ -158,23 +149,21 @@ pub struct Disk {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DockerFacts {
-    /// Its version.
     pub version: String,
-    /// Oldest API that it speaks.
+    /// Oldest supported API version.
     pub api_min: String,
-    /// Newest API that it speaks.
+    /// Newest supported API version.
     pub api_max: String,
-    /// The one in use.
+    /// Negotiated API version.
     pub api: String,
-    /// How it keeps images.
     pub storage_driver: String,
-    /// What it filters with: `iptables`, `nftables`.
+    /// `iptables` or `nftables`.
     pub firewall_backend: String,
     /// `1` or `2`.
     pub cgroup_version: String,
-    /// Whether containers outlive it.
+    /// Whether containers keep running when the engine stops.
     pub live_restore: bool,
-    /// Where it keeps its data.
+    /// The engine's data directory.
     pub root_dir: String,
     /// Where containerd keeps the images; absent unless the engine uses the containerd image store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -192,7 +181,7 @@ impl DockerFacts {
     }
 }
 
-/// What carries the mesh.
+/// A host's WireGuard support.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WireGuardFacts {
@@ -203,7 +192,7 @@ pub struct WireGuardFacts {
     pub mtu: Option<u16>,
 }
 
-/// What else lives on a host. Counts, ports and blocks of addresses only; never touched.
+/// A summary of the unmanaged resources on a host: counts, ports and CIDR blocks. They are never modified.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Foreign {
@@ -211,37 +200,35 @@ pub struct Foreign {
     pub containers: u32,
     /// Networks without our labels.
     pub networks: u32,
-    /// Ports that something listens on.
+    /// Ports with a listener.
     pub ports: Vec<u16>,
-    /// Blocks of addresses that are in use there and are not those of our networks, at most
-    /// [`TAKEN_BLOCKS`](crate::limits::TAKEN_BLOCKS). Agents before it say nothing of them.
+    /// CIDR blocks in use outside Muster's networks, truncated to the protocol limit. Older agents omit them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub blocks: Vec<TakenBlock>,
+    pub blocks: Vec<UsedSubnet>,
 }
 
-/// A block of addresses that something on a host uses which is not ours.
+/// A CIDR block that an unmanaged resource on a host uses.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct TakenBlock {
-    /// What uses it.
-    pub by: Taker,
-    /// The block: `172.17.0.0/16`.
+pub struct UsedSubnet {
+    /// The kind of resource that uses it.
+    pub by: SubnetUser,
     pub block: String,
     /// The name of the network or interface.
     #[serde(default)]
     pub name: String,
 }
 
-/// What uses a block of addresses.
+/// The kind of resource that uses a CIDR block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Taker {
-    /// A network of the engine, which makes no second one there.
+pub enum SubnetUser {
+    /// An engine network. The engine rejects overlapping networks.
     Network,
     /// An address of an interface.
     Interface,
     /// A route.
     Route,
-    /// A later version's word.
+    /// A value from a newer version.
     #[serde(other)]
     Unknown,
 }
@@ -249,44 +236,42 @@ pub enum Taker {
 /// The answer to `hello` (CONNECT-4).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HelloAck {
-    /// For logs of both sides.
+    /// Correlates the logs of both sides.
     pub session_id: SessionId,
-    /// To be kept before anything is applied, and shown with the next `hello` (R12).
+    /// Must be persisted before anything is applied, and presented in the next `hello` (R12).
     pub session_secret: Secret,
-    /// What is spoken.
+    /// The negotiated version.
     pub protocol: ProtocolVersion,
-    /// What both can.
+    /// Features that both sides support.
     #[serde(default)]
     pub features: Vec<String>,
     /// The server's clock, RFC 3339 (R9).
     pub time_at: String,
-    /// How often things happen.
     #[serde(default)]
     pub intervals: Intervals,
-    /// What is too much.
     #[serde(default)]
     pub limits: Limits,
     /// Spread of the reconnects after a restart, in milliseconds (R17).
     #[serde(default)]
     pub reconnect_spread_ms: u64,
-    /// A text for the host's log.
+    /// A message for the host's log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
 }
 
-/// How often things happen, in milliseconds.
+/// Protocol intervals, in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Intervals {
-    /// Each side pings (CONNECT-5).
+    /// Ping interval of both sides (CONNECT-5).
     pub ping_ms: u64,
-    /// Silence that ends a connection (CONNECT-5).
+    /// Idle timeout (CONNECT-5).
     pub dead_ms: u64,
-    /// `metrics` (REQ-8).
+    /// Interval between `metrics` messages (REQ-8).
     pub metrics_ms: u64,
-    /// Reconciles without another reason (STATE-9).
+    /// Interval between periodic reconciliations (STATE-9).
     pub reconcile_ms: u64,
-    /// `replica_status`, at most.
+    /// Minimum interval between `replica_status` messages.
     pub status_ms: u64,
 }
 
@@ -296,11 +281,11 @@ impl Default for Intervals {
     }
 }
 
-/// What is too much.
+/// Limits announced by the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Limits {
-    /// Bytes of a message (REQ-11).
+    /// Maximum message size (REQ-11).
     pub max_message_bytes: u64,
 }
 
@@ -310,13 +295,12 @@ impl Default for Limits {
     }
 }
 
-/// Are you there? Beside the WebSocket's own ping: answered by the task that reconciles (R18).
+/// Application-level ping. Unlike a WebSocket ping, it is answered by the reconcile task (R18).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ping {
-    /// Counts.
     pub seq: u64,
-    /// The sender's clock in microseconds, of any origin.
+    /// The sender's clock in microseconds, from an arbitrary origin.
     pub t_us: u64,
 }
 
@@ -324,22 +308,22 @@ pub struct Ping {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pong {
-    /// As asked.
+    /// Echoed from the ping.
     pub seq: u64,
-    /// As asked.
+    /// Echoed from the ping.
     pub t_us: u64,
-    /// How long the last reconcile was late.
+    /// Delay of the last reconciliation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reconcile_lag_ms: Option<u64>,
 }
 
-/// The connection ends on purpose.
+/// Announces a graceful disconnect.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Goodbye {
-    /// Why, for people.
+    /// Human-readable reason.
     pub reason: String,
-    /// When to come back (R17).
+    /// Delay before reconnecting (R17).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reconnect_after_ms: Option<u64>,
 }
@@ -347,18 +331,16 @@ pub struct Goodbye {
 /// A new host token (TOKEN-1).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRotate {
-    /// The token.
     pub host_token: Secret,
-    /// How long the old one works after the answer (TOKEN-2).
+    /// How long the old token stays valid after the response (TOKEN-2).
     pub grace_ms: u64,
 }
 
 /// Whether the new token is on disk (TOKEN-3).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRotated {
-    /// Whether.
     pub ok: bool,
-    /// Why not.
+    /// Set if `ok` is false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

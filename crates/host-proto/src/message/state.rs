@@ -1,4 +1,4 @@
-//! What a host says about a desired state.
+//! Messages that report on a desired state.
 
 use std::collections::BTreeMap;
 
@@ -7,101 +7,95 @@ use serde::{Deserialize, Serialize};
 use crate::desired::Section;
 use crate::id::{HostId, ReplicaId, VolumeId};
 use crate::inventory::Inventory;
-use crate::message::TakenBlock;
+use crate::message::UsedSubnet;
 use crate::report::{ItemResult, Outcome, RefusedReason, ReplicaReport};
 
-/// How a state was applied (STATE-2): at the end of each apply, and when that changes later.
+/// The result of applying a state (STATE-2). Sent after each apply, and whenever the result changes later.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StateApplied {
-    /// Of which epoch.
     pub epoch: String,
-    /// Which state.
     pub generation: u64,
-    /// How.
     pub result: Outcome,
-    /// Why nothing, or less, was done.
+    /// Why the state was refused, fully or in part.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused_reason: Option<RefusedReason>,
-    /// Each section.
     #[serde(default)]
     pub sections: BTreeMap<Section, SectionResult>,
-    /// Items that did not simply succeed (STATE-10).
+    /// Items that were not applied successfully (STATE-10).
     #[serde(default)]
     pub items: Vec<ItemResult>,
     /// Replicas that changed since the last message.
     #[serde(default)]
     pub replicas: Vec<ReplicaReport>,
-    /// Replicas whose containers are gone.
+    /// Replicas whose containers were removed.
     #[serde(default)]
     pub removed: Vec<ReplicaId>,
-    /// What a look at the own network says.
+    /// Result of the network self-test.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub net_selftest: Option<NetSelftest>,
-    /// As in [`Foreign`](super::Foreign), when the engine answers: networks of others come and go while a host is connected.
+    /// As in `Foreign`, if the engine responds. Unmanaged networks can change while a host is connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub blocks: Option<Vec<TakenBlock>>,
-    /// Volumes of ours that the state does not list, when the engine answers, at most
-    /// [`LEFT_VOLUMES`](crate::limits::LEFT_VOLUMES). Agents before it say nothing of them.
+    pub blocks: Option<Vec<UsedSubnet>>,
+    /// Managed volumes that the state does not list, truncated to the protocol limit. Absent if the engine does not
+    /// respond, and from older agents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub left_volumes: Option<Vec<LeftVolume>>,
+    pub left_volumes: Option<Vec<OrphanedVolume>>,
     /// Named volumes and foreign containers, when the engine answers. An agent that sends it also enforces `sole_writer`
     /// and carries out `takeovers`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inventory: Option<Inventory>,
-    /// How long it took, in milliseconds.
     #[serde(default)]
     pub duration_ms: u64,
 }
 
-/// A volume that was made for a desired state and that the one of now does not list: its control plane was restored and does
-/// not know it, or it was made when the machine was another host. It is kept in any case (R43).
+/// A managed volume that the current state does not list, because the control plane was restored from a backup or the
+/// machine used to be a different host. It is never deleted (R43).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct LeftVolume {
-    /// What it was made for.
+pub struct OrphanedVolume {
+    /// The volume id that it was created with.
     pub volume_id: VolumeId,
-    /// The engine's name for it.
     pub name: String,
-    /// The host that it was made for, when that is not the one that says so.
+    /// The host that it was created for, if different from the reporting host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_id: Option<HostId>,
 }
 
-/// How a section was applied.
+/// The result of applying one section.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SectionResult {
-    /// Whether all of it is as it should be.
+    /// Whether the whole section is applied.
     pub ok: bool,
-    /// The hash that was sent with it.
+    /// The section hash that the server sent.
     #[serde(default)]
     pub hash: String,
-    /// What kept all of it back.
+    /// An error that blocked the whole section.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// What a look at the own network says.
+/// Result of a host's network self-test.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NetSelftest {
-    /// Names are answered.
+    /// DNS queries are answered.
     pub dns_ok: bool,
-    /// The engine's own rules are there (R48).
+    /// The engine's firewall rules are present (R48).
     pub docker_firewall_ok: bool,
-    /// Ours are.
+    /// Muster's firewall rules are present.
     pub firewall_ok: bool,
 }
 
-/// How replicas stand, when that changed.
+/// Replica status changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaStatus {
-    /// Those that changed; with [`ReplicaState::Removed`](crate::report::ReplicaState::Removed) those that are gone.
+    /// The changed replicas. Removed ones have the state `ReplicaState::Removed`.
     pub replicas: Vec<ReplicaReport>,
 }
 
-/// The operator removed this host (R7): it forgets its token, its containers stay until `uninstall`.
+/// The operator removed this host (R7). It discards its token; its containers stay until `uninstall`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostRemoved {
-    /// Why, for people.
+    /// Human-readable reason.
     pub reason: String,
 }

@@ -1,5 +1,5 @@
-//! Whether a machine that says hello is the host whose token it shows (CONNECT-7, R11 to R14). One [`Admission`] for
-//! each host, kept in memory by whoever keeps the host's connection.
+//! Verifies that a connecting machine is the host that its token belongs to (CONNECT-7, R11 to R14). The owner of a
+//! host's connection keeps one `Admission` for it in memory.
 //!
 //! ```text
 //! other machine-id, instance or key ────────────────────────────▶ refused
@@ -10,190 +10,202 @@
 
 use std::time::Duration;
 
-use super::ratchet::{Ratchet, Shown};
-use crate::limits::REFUSED_PAUSE;
+use super::ratchet::{Ratchet, SecretStatus};
+use crate::limits::REJECTED_RETRY_DELAY;
 use crate::message::{CloseCode, ErrorCode, ErrorMessage, Identity};
 use crate::moment::Moment;
 
-/// So many changes of boot within [`FLAP_WINDOW`] mean two machines, if an earlier boot returns (R13).
-const FLAPS: usize = 3;
-/// R13.
+/// This many boot id changes within `FLAP_WINDOW` indicate two machines, if an earlier boot id reappears (R13).
+const FLAP_THRESHOLD: usize = 3;
+/// Window for counting boot id changes (R13).
 const FLAP_WINDOW: Duration = Duration::from_secs(5 * 60);
-/// R13.
-const FROZEN_FOR: Duration = Duration::from_secs(15 * 60);
+/// How long a flapping boot id is locked out (R13).
+const LOCKOUT_DURATION: Duration = Duration::from_secs(15 * 60);
 
-/// Who the host is, as it joined.
+/// The identity that a host joined with.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Known {
+pub struct EnrolledIdentity {
     /// `/etc/machine-id`.
     pub machine_id: String,
-    /// Made at the first join.
+    /// Generated at the first join.
     pub instance_id: String,
     /// WireGuard key in base64.
     pub wg_public_key: String,
 }
 
-/// Who says hello, and from where.
+/// A machine that sent `hello` and awaits admission.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Newcomer {
-    /// What it says.
+pub struct Claimant {
+    /// The identity that it claims.
     pub identity: Identity,
-    /// Its address, for people.
+    /// Remote address, for display.
     pub address: String,
 }
 
-/// What to do about a hello.
+/// The admission decision for a `hello`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Let it in: [`super::Input::Admit`] for the new session, and [`super::Input::Replaced`] for the old one, if there
-    /// is one. [`Ratchet::advance`] comes before.
+    /// Call `Ratchet::advance`, then send `Input::Admit` to the new session and `Input::Replaced` to the old one, if
+    /// any.
     Admit {
-        /// What the operator should know.
+        /// An alert for the operator.
         alert: Option<Alert>,
     },
-    /// [`super::Input::Probe`] for the old session, then [`Admission::probed`] with its answer. One newcomer at a time:
-    /// refuse others meanwhile with [`Refusal::busy`].
+    /// Send `Input::Probe` to the old session and pass the result to `Admission::probed`. Meanwhile, reject other
+    /// claimants with `Refusal::busy`.
     Probe,
-    /// [`super::Input::Refuse`] for the new session; the old one lives on.
+    /// Send `Input::Refuse` to the new session. The old one stays open.
     Refuse(Refusal),
 }
 
-/// Why a newcomer was refused.
+/// Why a claimant was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// What it is told, and how its socket is closed.
+    /// The WebSocket close code.
     pub code: CloseCode,
-    /// What it is told in words.
+    /// The error sent before closing.
     pub error: ErrorMessage,
-    /// What the operator should know.
+    /// An alert for the operator.
     pub alert: Option<Alert>,
 }
 
-/// What the operator should know about who says to be a host.
+/// An operator alert about a host's identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Alert {
-    /// Another machine shows the token of this host.
+    /// Another machine presented this host's token.
     OtherMachine {
-        /// Where the host is.
+        /// Address of the connected host.
         connected: Option<String>,
-        /// Where the other one is.
-        newcomer: String,
+        /// Address of the other machine.
+        claimant: String,
     },
-    /// A copy of this host is running beside it.
-    Copy {
-        /// Where the host is.
+    /// A clone of this host is running at the same time.
+    CloneDetected {
+        /// Address of the connected host.
         connected: String,
-        /// Where the copy is.
-        newcomer: String,
+        /// Address of the clone.
+        claimant: String,
     },
-    /// The host's disk is an older one: a snapshot was restored, or its disk is full (R12).
+    /// The host's disk state is stale: a snapshot was restored, or the disk is full (R12).
     RolledBack,
-    /// Two machines took turns at being this host (R13).
+    /// Two machines alternated as this host (R13).
     Flapping {
-        /// Where the last one was.
-        before: String,
-        /// Where the newcomer is.
-        newcomer: String,
+        /// Address of the previous machine.
+        previous: String,
+        /// Address of the new machine.
+        claimant: String,
     },
 }
 
-/// The memory of one host's connections.
+/// Connection history of one host.
 #[derive(Debug, Default)]
 pub struct Admission {
-    /// The last one that was admitted.
-    last: Option<Seen>,
+    /// The last admitted machine.
+    last: Option<AdmittedMachine>,
     connected: bool,
-    /// Recent changes of boot, each with the boot that was replaced.
-    swaps: Vec<(Moment, String)>,
-    frozen: Option<(String, Moment)>,
+    /// Recent boot id changes, each with the replaced boot id.
+    boot_changes: Vec<(Moment, String)>,
+    lockout: Option<(String, Moment)>,
 }
 
 #[derive(Debug, Clone)]
-struct Seen {
+struct AdmittedMachine {
     boot_id: String,
     address: String,
 }
 
 impl Admission {
-    /// Decides about a hello.
-    pub fn decide(&mut self, now: Moment, known: &Known, ratchet: &Ratchet, newcomer: &Newcomer) -> Verdict {
-        let identity = &newcomer.identity;
-        let same_machine = identity.machine_id == known.machine_id
-            && identity.instance_id == known.instance_id
-            && identity.wg_public_key == known.wg_public_key;
+    /// Decides whether to admit `claimant`.
+    pub fn decide(
+        &mut self,
+        now: Moment,
+        enrolled: &EnrolledIdentity,
+        ratchet: &Ratchet,
+        claimant: &Claimant,
+    ) -> Verdict {
+        let identity = &claimant.identity;
+        let same_machine = identity.machine_id == enrolled.machine_id
+            && identity.instance_id == enrolled.instance_id
+            && identity.wg_public_key == enrolled.wg_public_key;
         if !same_machine {
-            let connected = self.live().map(|seen| seen.address.clone());
-            let alert = Alert::OtherMachine { connected, newcomer: newcomer.address.clone() };
+            let connected = self.live().map(|machine| machine.address.clone());
+            let alert = Alert::OtherMachine { connected, claimant: claimant.address.clone() };
             let text = "this token belongs to another machine; join this one with its own token";
-            return Verdict::Refuse(duplicate(text, REFUSED_PAUSE, Some(alert)));
+            return Verdict::Refuse(duplicate(text, REJECTED_RETRY_DELAY, Some(alert)));
         }
-        if let Some(left) = self.frozen_for(now, &identity.boot_id) {
+        if let Some(remaining) = self.lockout_remaining(now, &identity.boot_id) {
             let text = "two machines alternated as this host; shut down the clone or rejoin it";
-            return Verdict::Refuse(duplicate(text, left, None));
+            return Verdict::Refuse(duplicate(text, remaining, None));
         }
-        let shown = ratchet.judge(identity.session_secret_prev.as_ref());
+        let secret_status = ratchet.verify(identity.session_secret_prev.as_ref());
         match self.live() {
-            Some(live) if live.boot_id != identity.boot_id || shown == Shown::Stale => Verdict::Probe,
-            _ => self.admit(now, newcomer, shown),
+            Some(live) if live.boot_id != identity.boot_id || secret_status == SecretStatus::Stale => {
+                Verdict::Probe
+            }
+            _ => self.admit(now, claimant, secret_status),
         }
     }
 
-    /// Decides after the old session was probed; the newcomer is the one that [`Verdict::Probe`] was said to.
-    pub fn probed(&mut self, now: Moment, alive: bool, ratchet: &Ratchet, newcomer: &Newcomer) -> Verdict {
-        let shown = ratchet.judge(newcomer.identity.session_secret_prev.as_ref());
+    /// Decides after probing the old session. `claimant` must be the one for which `Verdict::Probe` was returned.
+    pub fn probed(&mut self, now: Moment, alive: bool, ratchet: &Ratchet, claimant: &Claimant) -> Verdict {
+        let secret_status = ratchet.verify(claimant.identity.session_secret_prev.as_ref());
         match self.live() {
             Some(live) if alive => {
-                let alert =
-                    Alert::Copy { connected: live.address.clone(), newcomer: newcomer.address.clone() };
+                let alert = Alert::CloneDetected {
+                    connected: live.address.clone(),
+                    claimant: claimant.address.clone(),
+                };
                 let text = "this host is already connected; a clone must join with its own token";
-                Verdict::Refuse(duplicate(text, REFUSED_PAUSE, Some(alert)))
+                Verdict::Refuse(duplicate(text, REJECTED_RETRY_DELAY, Some(alert)))
             }
-            _ => self.admit(now, newcomer, shown),
+            _ => self.admit(now, claimant, secret_status),
         }
     }
 
-    /// The connection of the machine that was admitted last is over. Not to be said of one that was replaced.
+    /// Records that the last admitted machine disconnected. Do not call this for a replaced connection.
     pub fn disconnected(&mut self) {
         self.connected = false;
     }
 
-    /// Whether a connection of this host stands.
+    /// Whether the host is connected.
     pub fn is_connected(&self) -> bool {
         self.connected
     }
 
-    fn live(&self) -> Option<&Seen> {
+    fn live(&self) -> Option<&AdmittedMachine> {
         self.last.as_ref().filter(|_| self.connected)
     }
 
-    fn frozen_for(&self, now: Moment, boot_id: &str) -> Option<Duration> {
-        let (frozen, until) = self.frozen.as_ref()?;
-        (frozen == boot_id && now < *until).then(|| until.since(now))
+    fn lockout_remaining(&self, now: Moment, boot_id: &str) -> Option<Duration> {
+        let (locked_boot_id, until) = self.lockout.as_ref()?;
+        (locked_boot_id == boot_id && now < *until).then(|| until.since(now))
     }
 
-    fn admit(&mut self, now: Moment, newcomer: &Newcomer, shown: Shown) -> Verdict {
-        let boot_id = &newcomer.identity.boot_id;
+    fn admit(&mut self, now: Moment, claimant: &Claimant, secret_status: SecretStatus) -> Verdict {
+        let boot_id = &claimant.identity.boot_id;
         if let Some(last) = self.last.as_ref().filter(|last| last.boot_id != *boot_id) {
-            self.swaps.retain(|(swap, _)| now.since(*swap) < FLAP_WINDOW);
-            self.swaps.push((now, last.boot_id.clone()));
+            self.boot_changes.retain(|(changed_at, _)| now.since(*changed_at) < FLAP_WINDOW);
+            self.boot_changes.push((now, last.boot_id.clone()));
             // A machine that reboots never returns to an earlier boot ID.
-            if self.swaps.len() >= FLAPS && self.swaps.iter().any(|(_, replaced)| replaced == boot_id) {
+            if self.boot_changes.len() >= FLAP_THRESHOLD
+                && self.boot_changes.iter().any(|(_, replaced)| replaced == boot_id)
+            {
                 let alert =
-                    Alert::Flapping { before: last.address.clone(), newcomer: newcomer.address.clone() };
-                self.frozen = Some((boot_id.clone(), now + FROZEN_FOR));
-                self.swaps.clear();
+                    Alert::Flapping { previous: last.address.clone(), claimant: claimant.address.clone() };
+                self.lockout = Some((boot_id.clone(), now + LOCKOUT_DURATION));
+                self.boot_changes.clear();
                 let text = "two machines alternate as this host; shut down the clone or rejoin it";
-                return Verdict::Refuse(duplicate(text, FROZEN_FOR, Some(alert)));
+                return Verdict::Refuse(duplicate(text, LOCKOUT_DURATION, Some(alert)));
             }
         }
-        self.last = Some(Seen { boot_id: boot_id.clone(), address: newcomer.address.clone() });
+        self.last = Some(AdmittedMachine { boot_id: boot_id.clone(), address: claimant.address.clone() });
         self.connected = true;
-        Verdict::Admit { alert: (shown == Shown::Stale).then_some(Alert::RolledBack) }
+        Verdict::Admit { alert: (secret_status == SecretStatus::Stale).then_some(Alert::RolledBack) }
     }
 }
 
 impl Refusal {
-    /// Another newcomer of the same host is being looked at.
+    /// Rejects a connection while another claimant for the same host is being checked.
     pub fn busy() -> Self {
         duplicate("another connection from this host is being checked", Duration::from_secs(10), None)
     }

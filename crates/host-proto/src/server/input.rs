@@ -1,77 +1,77 @@
-//! What can happen to a server session.
+//! Inputs of a server session.
 
 use std::time::Duration;
 
 use crate::desired::DesiredState;
 use crate::frame::Frame;
-use crate::generation::Mark;
+use crate::generation::StateVersion;
 use crate::id::SessionId;
 use crate::message::{CloseCode, ErrorMessage, ToAgent};
 use crate::secret::Secret;
 
-/// One thing that happened.
+/// An event or command for the session.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
     /// A text frame.
     Text(String),
-    /// Any other frame: it shows that the path is there (R18).
-    Heard,
+    /// Any other frame, which shows that the connection is alive (R18).
+    Activity,
     /// The text of the last [`super::Output::Send`] was handed to the operating system.
     Sent,
-    /// The moment of [`super::Session::poll_timeout`] has come. Early or extra ones do no harm.
+    /// The deadline from `Session::poll_timeout` was reached. Early or spurious timers are harmless.
     Timer,
-    /// The answer to [`super::Output::Hello`]: it is our host.
-    Admit(Welcome),
-    /// The answer to [`super::Output::Hello`]: it is not. Also ends an open session, for whatever reason the caller has.
+    /// Response to `Output::Hello`: admit the host.
+    Admit(SessionParams),
+    /// Response to `Output::Hello`: reject the host. Also closes an open session.
     Refuse {
-        /// How the socket is closed.
+        /// The WebSocket close code.
         code: CloseCode,
-        /// What is said before.
+        /// The error sent before closing.
         error: ErrorMessage,
     },
-    /// What the host should run may have changed. Carries nothing: a [`super::Output::Plan`] follows when it is time.
+    /// The desired state may have changed. An `Output::Plan` follows when it is due.
     Changed,
-    /// The answer to [`super::Output::Plan`]. The number of the state must be durable already.
+    /// Response to `Output::Plan`. The state's generation must already be durable.
     Desired(Box<DesiredState>),
-    /// The other answer to [`super::Output::Plan`]: it is what was sent last, or it could not be computed just now.
+    /// Response to `Output::Plan` if the state is unchanged or could not be computed.
     NoState,
-    /// The answer to [`super::Output::RotateToken`]: a new token, whose hash is stored beside the old one already.
+    /// Response to `Output::RotateToken`: a new token whose hash is already stored beside the old one.
     Rotate(Secret),
-    /// Is the host still there? Another machine, or another boot of the same, asks to be let in (R14).
+    /// Check whether the host is still alive, because another machine or boot is requesting admission (R14).
     Probe,
-    /// Send this.
+    /// Send a frame to the host.
     Send(Box<Frame<ToAgent>>),
     /// The same machine has a newer connection (R14).
     Replaced,
     /// The operator removed the host (R7).
     Removed {
-        /// Why, for people.
+        /// Human-readable reason.
         reason: String,
     },
-    /// The server goes away, or wants the host to come again.
+    /// The server is shutting down, or wants the host to reconnect.
     Goodbye {
-        /// Why, for people.
+        /// Human-readable reason.
         reason: String,
-        /// When to come back (R17).
+        /// Delay before reconnecting (R17).
         reconnect_after: Duration,
     },
 }
 
-/// What an admitted host is told, and what is known about it.
+/// Session parameters for an admitted host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Welcome {
-    /// For logs of both sides.
+pub struct SessionParams {
+    /// Correlates the logs of both sides.
     pub session_id: SessionId,
-    /// What its next hello must show; its hash is stored already (R12).
+    /// The secret that the next `hello` must present. Its hash is already stored (R12).
     pub session_secret: Secret,
     /// The server's clock, RFC 3339.
     pub time_at: String,
-    /// A text for the host's log.
+    /// A message for the host's log.
     pub notice: Option<String>,
     /// Spread of the reconnects after a restart (R17).
     pub reconnect_spread: Duration,
-    /// The epoch, and what was numbered last for this host in it.
-    pub stored: Mark,
-    /// How old its token is (TOKEN-1).
+    /// The epoch and the last generation issued for this host.
+    pub stored: StateVersion,
+    /// Age of the host's token (TOKEN-1).
     pub token_age: Duration,
 }

@@ -1,81 +1,78 @@
-//! Whether a machine becomes a host (JOIN-3, JOIN-7, JOIN-8): the decision alone. The caller looks up what it needs in
-//! one transaction with what it writes, so that two joins at once cannot both be the first.
+//! Pure decision logic for join requests (JOIN-3, JOIN-7, JOIN-8). The caller reads the inputs and writes the result in
+//! one transaction, so that two concurrent joins cannot both be first.
 
 use crate::id::HostId;
 use crate::join::JoinError;
 
-/// What is known about a join token. One that is not known at all is [`JoinError::JoinTokenInvalid`] before this.
+/// The stored state of a join token. The caller rejects unknown tokens with `JoinError::JoinTokenInvalid`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenRecord {
-    /// The operator took it back.
     pub revoked: bool,
-    /// Its time is over, by the server's clock.
+    /// Whether it has expired by the server's clock.
     pub expired: bool,
-    /// For which host it was made, when it is for one that exists (R3).
+    /// The existing host that it was issued for, if any (R3).
     pub for_host: Option<HostId>,
-    /// Who used it.
+    /// The machine that used it.
     pub used_by: Option<Machine>,
 }
 
-/// A machine that became a host.
+/// A machine that has joined.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Machine {
-    /// Which host it is.
     pub host: HostId,
     /// `/etc/machine-id`.
     pub machine_id: String,
     /// WireGuard key in base64.
     pub wg_public_key: String,
-    /// Made once by its agent.
+    /// Generated once by its agent.
     pub instance_id: String,
 }
 
-/// What to do about a join.
+/// The decision for a join request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinVerdict {
-    /// Make a host; the token is used up.
+    /// Create a host and consume the token.
     Create,
-    /// The same machine again, whose answer was lost: the same host, a fresh token (JOIN-8).
+    /// A retry after a lost response: return the same host with a fresh token (JOIN-8).
     Repeat(HostId),
-    /// The host exists and gets another machine or key: `id`, name and mesh address stay, token, key and ratchet are
-    /// replaced (R3); the join token is used up.
+    /// Rebind an existing host to a new machine or key, and consume the join token. The id, name and mesh address stay;
+    /// the token, key and ratchet are replaced (R3).
     Rejoin(HostId),
-    /// No.
+    /// Reject the request.
     Refuse {
-        /// Why.
         error: JoinError,
-        /// Whose the token or the machine is (JOIN-7).
+        /// The host that owns the token or machine (JOIN-7).
         existing: Option<HostId>,
     },
 }
 
-/// A machine that asks to be a host.
+/// A machine that requests to join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Asking<'a> {
+pub struct JoinCandidate<'a> {
     /// `/etc/machine-id`.
     pub machine_id: &'a str,
     /// WireGuard key in base64.
     pub wg_public_key: &'a str,
-    /// Made once by its agent, and there before it asks for the first time.
+    /// Generated once by its agent, before its first request.
     pub instance_id: &'a str,
 }
 
-impl Asking<'_> {
-    /// Another agent on the machine, or one that forgot who it was, is not the one whose answer was lost: a repetition
-    /// ends the token of the first, which may be in use.
-    fn is(&self, machine: &Machine) -> bool {
+impl JoinCandidate<'_> {
+    /// The instance id must match too. A second agent on the machine, or one that lost its state, is not a retry:
+    /// treating it as one would invalidate the first agent's token, which may be in use.
+    fn matches(&self, machine: &Machine) -> bool {
         let Self { machine_id, wg_public_key, instance_id } = *self;
         let Machine { host: _, machine_id: m, wg_public_key: k, instance_id: i } = machine;
         (machine_id, wg_public_key, instance_id) == (m, k, i)
     }
 }
 
-/// Decides about a join. `others` are the hosts with the machine-id or the key of who asks.
-pub fn decide(token: &TokenRecord, asking: Asking<'_>, others: &[Machine]) -> JoinVerdict {
+/// Decides a join request. `others` are the hosts with the same machine id or key as `candidate`.
+pub fn decide(token: &TokenRecord, candidate: JoinCandidate<'_>, others: &[Machine]) -> JoinVerdict {
     let refuse =
         |error, existing: Option<&HostId>| JoinVerdict::Refuse { error, existing: existing.cloned() };
     if let Some(user) = &token.used_by {
-        return match (asking.is(user), token.revoked, token.expired) {
+        return match (candidate.matches(user), token.revoked, token.expired) {
             (_, true, _) => refuse(JoinError::JoinTokenInvalid, None),
             (false, ..) => refuse(JoinError::DuplicateHost, Some(&user.host)),
             (true, false, true) => refuse(JoinError::JoinTokenExpired, Some(&user.host)),
@@ -112,7 +109,7 @@ mod tests {
     }
 
     fn decide(token: &TokenRecord, machine_id: &str, wg_public_key: &str, others: &[Machine]) -> JoinVerdict {
-        super::decide(token, Asking { machine_id, wg_public_key, instance_id: "i" }, others)
+        super::decide(token, JoinCandidate { machine_id, wg_public_key, instance_id: "i" }, others)
     }
 
     fn token(used_by: Option<Machine>) -> TokenRecord {
@@ -120,22 +117,22 @@ mod tests {
     }
 
     #[test]
-    fn join_3_and_join_8_a_token_makes_one_host_and_the_same_machine_gets_the_same() {
+    fn join_3_and_join_8_token_creates_one_host_and_retry_is_idempotent() {
         assert_eq!(decide(&token(None), "m1", "k1", &[]), JoinVerdict::Create);
         let used = token(Some(machine("1", "k1")));
         assert_eq!(decide(&used, "m1", "k1", &[machine("1", "k1")]), JoinVerdict::Repeat(host("1")));
-        let late = TokenRecord { expired: true, ..used };
+        let expired_case = TokenRecord { expired: true, ..used };
         let refused = JoinVerdict::Refuse { error: JoinError::JoinTokenExpired, existing: Some(host("1")) };
-        assert_eq!(decide(&late, "m1", "k1", &[]), refused);
+        assert_eq!(decide(&expired_case, "m1", "k1", &[]), refused);
     }
 
     #[test]
-    fn join_7_the_token_of_another_machine_or_key_is_a_duplicate_host() {
+    fn join_7_token_used_by_another_machine_or_key_is_a_duplicate_host() {
         let used = token(Some(machine("1", "k1")));
         let duplicate = JoinVerdict::Refuse { error: JoinError::DuplicateHost, existing: Some(host("1")) };
         assert_eq!(decide(&used, "m2", "k1", &[]), duplicate);
         assert_eq!(decide(&used, "m1", "k2", &[]), duplicate);
-        let other_agent = Asking { machine_id: "m1", wg_public_key: "k1", instance_id: "other" };
+        let other_agent = JoinCandidate { machine_id: "m1", wg_public_key: "k1", instance_id: "other" };
         assert_eq!(super::decide(&used, other_agent, &[machine("1", "k1")]), duplicate);
         let other_token = decide(&token(None), "m1", "k9", &[machine("1", "k1")]);
         assert_eq!(other_token, duplicate, "the machine is a host already");
@@ -150,12 +147,12 @@ mod tests {
     }
 
     #[test]
-    fn revoked_and_expired_tokens_are_told_apart() {
+    fn distinguishes_revoked_and_expired_tokens() {
         let revoked = TokenRecord { revoked: true, ..token(Some(machine("1", "k1"))) };
         let invalid = JoinVerdict::Refuse { error: JoinError::JoinTokenInvalid, existing: None };
         assert_eq!(decide(&revoked, "m1", "k1", &[]), invalid);
         let expired = TokenRecord { expired: true, ..token(None) };
-        let late = JoinVerdict::Refuse { error: JoinError::JoinTokenExpired, existing: None };
-        assert_eq!(decide(&expired, "m1", "k1", &[]), late);
+        let expired_case = JoinVerdict::Refuse { error: JoinError::JoinTokenExpired, existing: None };
+        assert_eq!(decide(&expired, "m1", "k1", &[]), expired_case);
     }
 }

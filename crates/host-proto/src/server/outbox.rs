@@ -1,5 +1,5 @@
-//! What waits for the socket, in order of urgency (R24): control, then the newest desired state, then requests. One
-//! text is on its way at a time, so that a ping overtakes a state that still waits.
+//! The send queue, in priority order (R24): control messages, the newest desired state, then requests. Only one frame
+//! is in flight at a time, so a ping can overtake a queued state.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,11 +8,10 @@ use crate::frame::Frame;
 use crate::message::ToAgent;
 use crate::moment::Moment;
 
-/// More waiting requests than this: the host does not read.
-const MAX_WAITING: usize = 1024;
-/// A text that the socket did not take for so long: the host does not read either. The longest message needs 134
-/// seconds on a way of one megabit per second.
-const STUCK_AFTER: Duration = Duration::from_secs(180);
+/// With more queued messages than this, the host is a slow consumer.
+const MAX_QUEUED: usize = 1024;
+/// If a write takes this long, the host is a slow consumer. The largest message takes 134 seconds at 1 Mbit/s.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -24,7 +23,7 @@ pub(super) struct Outbox {
 
 impl Outbox {
     pub(super) fn push(&mut self, frame: &Frame<ToAgent>) {
-        // Encoding cannot fail for the messages of this crate; one that did would be of no use to the host.
+        // Encoding cannot fail for this crate's messages, and one that failed could not be sent anyway.
         let Ok(text) = frame.encode() else { return };
         match frame.body {
             ToAgent::LogsQuery(_)
@@ -43,8 +42,8 @@ impl Outbox {
         }
     }
 
-    /// The newest state takes the place of one that still waits.
-    pub(super) fn state(&mut self, text: String) {
+    /// Queues a state, replacing any that is still queued.
+    pub(super) fn set_state(&mut self, text: String) {
         self.state = Some(text);
     }
 
@@ -63,12 +62,12 @@ impl Outbox {
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
-        self.writing_since.map(|since| since + STUCK_AFTER)
+        self.writing_since.map(|since| since + WRITE_TIMEOUT)
     }
 
-    /// Whether the host does not take what is sent.
+    /// Whether the host has stopped reading.
     pub(super) fn is_stuck(&self, now: Moment) -> bool {
         self.deadline().is_some_and(|deadline| now >= deadline)
-            || self.control.len() + self.requests.len() > MAX_WAITING
+            || self.control.len() + self.requests.len() > MAX_QUEUED
     }
 }

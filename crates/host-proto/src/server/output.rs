@@ -1,71 +1,67 @@
-//! What a server session asks its driver to do, and what it tells the application.
+//! Outputs of a server session: actions for its driver and events for the application.
 
 use crate::frame::Frame;
 use crate::message::{CloseCode, Hello, ToServer};
 
-/// One thing to do, in this order.
+/// An action or event. Outputs must be handled in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
-    /// Send one text frame, then say [`super::Input::Sent`].
+    /// Send one text frame, then report `Input::Sent`.
     Send(String),
     /// Send a WebSocket ping.
     Ping,
-    /// Send what was given before, close the WebSocket and drop the session. Nothing comes after it.
+    /// Flush earlier frames, close the WebSocket and drop the session. This is the last output.
     Close {
-        /// The close code.
         code: CloseCode,
         /// The reason, at most 123 bytes.
         reason: String,
     },
-    /// A host says hello. Decide ([`super::Admission`]), then say [`super::Input::Admit`] or [`super::Input::Refuse`].
+    /// A host sent `hello`. Decide with `Admission`, then respond with `Input::Admit` or `Input::Refuse`.
     Hello(Box<Hello>),
-    /// The host applied a state that the store never numbered: the store was rolled back, or the host lies. Make a new epoch
-    /// for this host alone, durably: each other that is ahead will say so itself. The [`Plan`] that follows must be
-    /// answered with a state of it (R26).
+    /// The host applied a generation that the store never issued: the store was rolled back, or the host's claim is
+    /// false. Persist a new epoch for this host only; other hosts that are ahead report it themselves. The following
+    /// `Plan` must be answered with a state of the new epoch (R26).
     StoreIsBehind {
-        /// What the host applied.
+        /// The generation that the host applied.
         applied: u64,
     },
-    /// Compute what the host should run, number it above `above`, make the number durable and say
-    /// [`super::Input::Desired`]; or [`super::Input::NoState`].
+    /// Compute the desired state, persist a generation greater than `above`, and respond with `Input::Desired` or
+    /// `Input::NoState`.
     Plan(Plan),
-    /// A message for the application. It is a good one; what it says may be nonsense all the same.
+    /// A message for the application. It is well-formed, but its content is untrusted.
     Message(Box<Frame<ToServer>>),
-    /// The host's token is old (TOKEN-1): make a new one, store its hash beside the old one as one that works, and say
-    /// [`super::Input::Rotate`].
+    /// The host's token is due for rotation (TOKEN-1). Generate a new one, store its hash as valid beside the old one,
+    /// and respond with `Input::Rotate`.
     RotateToken,
-    /// The new token is on the host's disk: from now on the old one works for ten more minutes (TOKEN-2, R88).
+    /// The host persisted the new token. The old one stays valid for ten more minutes (TOKEN-2, R88).
     TokenRotated,
-    /// It is not, or nobody knows: both work on. It is tried again later.
+    /// Rotation failed or is unconfirmed. Both tokens stay valid, and it is retried later.
     TokenNotRotated {
-        /// Why, in the host's words.
+        /// The error that the host reported.
         error: String,
     },
-    /// Whether the host's work stands still although its socket answers (R18). Said when it changes.
+    /// Whether the host is stalled although its socket is alive (R18). Emitted on change.
     Degraded(bool),
     /// The answer to [`super::Input::Probe`], within five seconds.
     Probed {
-        /// Whether anything was heard.
+        /// Whether any frame was received.
         alive: bool,
     },
-    /// The host left on purpose.
+    /// The host disconnected gracefully.
     Left {
-        /// Why, in the host's words.
+        /// The reason that the host gave.
         reason: String,
     },
-    /// A state could not be sent: its number is not above what the host has, or it is longer than a message may be.
-    /// A fault of the caller; nothing was sent.
-    NotSent {
-        /// What is wrong.
-        reason: String,
-    },
+    /// A state was not sent because its generation is not above the host's or it exceeds the message size limit. This
+    /// is a caller error.
+    NotSent { reason: String },
 }
 
-/// What the next state has to be like.
+/// Constraints on the next desired state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Plan {
-    /// The generation must be higher than this, unless the epoch is another one.
+    /// The generation must exceed this, unless the epoch differs.
     pub above: u64,
-    /// It is the first of this connection: it is sent even when nothing changed (R26).
+    /// Whether this is the connection's first state, which is sent even if unchanged (R26).
     pub first: bool,
 }

@@ -1,135 +1,141 @@
-//! When a desired state is computed and whether it is sent (R26): at once when the last one is 200 milliseconds old,
-//! else when it is; the first of a connection always, later ones only when they say something new. One that was computed
-//! and not sent holds the next up for a moment only.
+//! Decides when to compute a desired state and whether to send it (R26). States are computed at most every 200
+//! milliseconds, or sooner if the last one was not sent. The first state of a connection is always sent; later ones
+//! only if they changed.
 
 use std::time::Duration;
 
 use super::Plan;
 use crate::desired::DesiredState;
-use crate::generation::Mark;
+use crate::generation::StateVersion;
 use crate::moment::Moment;
 
-/// Changes within this time of the last plan go into the next one.
-const COALESCE: Duration = Duration::from_millis(200);
-/// The same when nothing came of that plan: it cost the host nothing, and the server little.
-const COALESCE_QUIET: Duration = Duration::from_millis(20);
-/// A first state that could not be computed is asked for again after this.
+/// Changes within this interval of the last plan are coalesced into the next one.
+const COALESCE_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval after a plan that sent nothing, which cost the host nothing and the server little.
+const NOOP_COALESCE_INTERVAL: Duration = Duration::from_millis(20);
+/// Retry delay if the first state could not be computed.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Pacer {
-    /// What the host applied before this connection.
-    applied: Option<Mark>,
+    /// The version that the host applied before this connection.
+    applied: Option<StateVersion>,
     /// The store was rolled back: states of the host's epoch must not be sent.
-    behind: bool,
-    /// What the store numbered last, and what was sent since.
-    last: Mark,
-    wanted_at: Option<Moment>,
+    store_rolled_back: bool,
+    /// The latest version, from the store or sent since.
+    last: StateVersion,
+    next_plan_at: Option<Moment>,
     planning: bool,
     planned_at: Option<Moment>,
-    /// Nothing came of the last plan.
-    quiet: bool,
-    sent: Option<Sent>,
+    /// Whether the last plan sent nothing.
+    last_plan_was_noop: bool,
+    sent: Option<SentState>,
 }
 
 #[derive(Debug)]
-struct Sent {
+struct SentState {
     digest: String,
-    /// The host has not yet said that it applied this state, which it only adopts.
+    /// The generation of an adoption state that the host has not yet confirmed.
     adopting: Option<u64>,
 }
 
-/// What becomes of a state.
-pub(super) enum Fate {
+/// What to do with a computed state.
+pub(super) enum SendDecision {
     Send,
-    /// It says nothing new.
+    /// The state is unchanged.
     Skip,
     Refuse(String),
 }
 
 impl Pacer {
-    pub(super) fn new(now: Moment, applied: Option<Mark>, stored: Mark, behind: bool) -> Self {
+    pub(super) fn new(
+        now: Moment,
+        applied: Option<StateVersion>,
+        stored: StateVersion,
+        store_rolled_back: bool,
+    ) -> Self {
         Self {
             applied,
-            behind,
+            store_rolled_back,
             last: stored,
-            wanted_at: Some(now),
+            next_plan_at: Some(now),
             planning: false,
             planned_at: None,
-            quiet: false,
+            last_plan_was_noop: false,
             sent: None,
         }
     }
 
     pub(super) fn changed(&mut self, now: Moment) {
-        let pause = if self.quiet { COALESCE_QUIET } else { COALESCE };
-        let at = self.planned_at.map_or(now, |planned| now.max(planned + pause));
-        self.wanted_at = Some(self.wanted_at.map_or(at, |wanted| wanted.min(at)));
+        let delay = if self.last_plan_was_noop { NOOP_COALESCE_INTERVAL } else { COALESCE_INTERVAL };
+        let at = self.planned_at.map_or(now, |planned| now.max(planned + delay));
+        self.next_plan_at = Some(self.next_plan_at.map_or(at, |scheduled| scheduled.min(at)));
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
-        self.wanted_at.filter(|_| !self.planning)
+        self.next_plan_at.filter(|_| !self.planning)
     }
 
-    /// The plan that is due.
-    pub(super) fn due(&mut self, now: Moment) -> Option<Plan> {
+    /// Returns a plan if one is due.
+    pub(super) fn poll_plan(&mut self, now: Moment) -> Option<Plan> {
         self.deadline().filter(|at| now >= *at)?;
-        self.wanted_at = None;
+        self.next_plan_at = None;
         self.planning = true;
         self.planned_at = Some(now);
-        self.quiet = false;
+        self.last_plan_was_noop = false;
         let same_epoch = self.applied.as_ref().filter(|applied| applied.epoch == self.last.epoch);
         let above = self.last.generation.max(same_epoch.map_or(0, |applied| applied.generation));
         let first = self.sent.is_none();
-        let behind = first && self.behind;
-        // A new epoch counts from the beginning.
-        Some(Plan { above: if behind { 0 } else { above }, first })
+        let store_rolled_back = first && self.store_rolled_back;
+        // A new epoch restarts the numbering.
+        Some(Plan { above: if store_rolled_back { 0 } else { above }, first })
     }
 
-    /// Nothing came of the plan.
-    pub(super) fn nothing(&mut self, now: Moment) {
+    /// Records that the plan produced no state.
+    pub(super) fn handle_no_state(&mut self, now: Moment) {
         self.planning = false;
-        self.came_to_nothing();
+        self.mark_noop();
         if self.sent.is_none() {
-            self.wanted_at = Some(now + RETRY_AFTER);
+            self.next_plan_at = Some(now + RETRY_AFTER);
         }
     }
 
-    /// What changed meanwhile need not wait for long.
-    fn came_to_nothing(&mut self) {
-        self.quiet = true;
-        let soon = self.planned_at.map(|planned| planned + COALESCE_QUIET);
-        self.wanted_at = self.wanted_at.zip(soon).map(|(wanted, soon)| wanted.min(soon));
+    /// Shortens the delay for changes that arrived during the plan.
+    fn mark_noop(&mut self) {
+        self.last_plan_was_noop = true;
+        let soon = self.planned_at.map(|planned| planned + NOOP_COALESCE_INTERVAL);
+        self.next_plan_at = self.next_plan_at.zip(soon).map(|(scheduled, soon)| scheduled.min(soon));
     }
 
-    /// Judges the state that came of the plan, and notes it as sent when it is to be. Sets `adopt` where it must
-    /// be: a state that is the first of an epoch for the host (R32).
-    pub(super) fn planned(&mut self, now: Moment, state: &mut DesiredState) -> Fate {
+    /// Decides whether to send the planned state, and records it if so. Sets `adopt` on the host's first state of an
+    /// epoch (R32).
+    pub(super) fn handle_state(&mut self, now: Moment, state: &mut DesiredState) -> SendDecision {
         self.planning = false;
-        let mark = Mark::new(state.epoch.clone(), state.generation);
-        if let Some(reason) = self.misnumbered(&mark) {
-            self.nothing(now);
-            return Fate::Refuse(reason);
+        let version = StateVersion::new(state.epoch.clone(), state.generation);
+        if let Some(reason) = self.generation_error(&version) {
+            self.handle_no_state(now);
+            return SendDecision::Refuse(reason);
         }
-        let other_epoch = self.applied.as_ref().is_none_or(|applied| applied.epoch != mark.epoch);
-        let adopts = other_epoch && (self.sent.is_none() || self.last.epoch != mark.epoch);
+        let other_epoch = self.applied.as_ref().is_none_or(|applied| applied.epoch != version.epoch);
+        let adopts = other_epoch && (self.sent.is_none() || self.last.epoch != version.epoch);
         state.adopt |= adopts;
         let digest = state.seal();
         if self.sent.as_ref().is_some_and(|sent| sent.digest == digest) {
-            self.came_to_nothing();
-            return Fate::Skip;
+            self.mark_noop();
+            return SendDecision::Skip;
         }
-        self.last = mark;
-        self.sent = Some(Sent { digest, adopting: adopts.then_some(state.generation) });
-        Fate::Send
+        self.last = version;
+        self.sent = Some(SentState { digest, adopting: adopts.then_some(state.generation) });
+        SendDecision::Send
     }
 
-    /// Whether a state with this content would be sent: the caller need not number one that would not.
-    pub(super) fn is_news(&self, state: &DesiredState) -> bool {
+    /// Whether this state would be sent. If not, the caller need not allocate a generation.
+    pub(super) fn would_send(&self, state: &DesiredState) -> bool {
         self.sent.as_ref().is_none_or(|sent| sent.digest != state.digest())
     }
 
-    /// The host applied a state. One that it only adopted is followed by another look: what is too much may go then.
+    /// Records that the host applied a state. An adoption state triggers another plan, which may then remove surplus
+    /// resources.
     pub(super) fn applied(&mut self, now: Moment, generation: u64) {
         let Some(sent) = &mut self.sent else { return };
         if sent.adopting == Some(generation) {
@@ -138,14 +144,16 @@ impl Pacer {
         }
     }
 
-    fn misnumbered(&self, mark: &Mark) -> Option<String> {
-        if self.behind && self.applied.as_ref().is_some_and(|applied| applied.epoch == mark.epoch) {
+    fn generation_error(&self, version: &StateVersion) -> Option<String> {
+        if self.store_rolled_back
+            && self.applied.as_ref().is_some_and(|applied| applied.epoch == version.epoch)
+        {
             return Some("the store was rolled back, but the state has no new epoch".to_owned());
         }
         let others = [self.applied.as_ref(), Some(&self.last)];
-        let above = others.into_iter().flatten().filter(|other| other.epoch == mark.epoch);
+        let above = others.into_iter().flatten().filter(|other| other.epoch == version.epoch);
         let above = above.map(|other| other.generation).max().unwrap_or(0);
-        (mark.generation <= above)
-            .then(|| format!("generation {} is not greater than {above}", mark.generation))
+        (version.generation <= above)
+            .then(|| format!("generation {} is not greater than {above}", version.generation))
     }
 }

@@ -1,11 +1,11 @@
-//! Whether a host that seems connected really is (R14): something must be heard within five seconds of a ping.
+//! Checks that an apparently connected host is alive (R14): a frame must arrive within five seconds of a ping.
 
 use std::time::Duration;
 
 use crate::moment::Moment;
 
-/// R14.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+/// Probe timeout (R14).
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Probe {
@@ -13,25 +13,25 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    pub(super) fn begin(&mut self, now: Moment) {
-        self.until.get_or_insert(now + ANSWER_WITHIN);
+    pub(super) fn start(&mut self, now: Moment) {
+        self.until.get_or_insert(now + PROBE_TIMEOUT);
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
         self.until
     }
 
-    /// Something was heard. True when it was waited for.
-    pub(super) fn heard(&mut self) -> bool {
+    /// Ends the probe. Returns whether one was pending.
+    pub(super) fn finish(&mut self) -> bool {
         self.until.take().is_some()
     }
 
-    /// True when nothing was heard in time.
-    pub(super) fn failed(&mut self, now: Moment) -> bool {
-        let over = self.until.is_some_and(|until| now >= until);
-        if over {
+    /// Returns `true` once if the probe timed out.
+    pub(super) fn poll_expired(&mut self, now: Moment) -> bool {
+        let expired = self.until.is_some_and(|until| now >= until);
+        if expired {
             self.until = None;
         }
-        over
+        expired
     }
 }

@@ -1,30 +1,30 @@
-//! The replacement of a host's token over the open socket (TOKEN-1 to TOKEN-3).
+//! Host token rotation over the open connection (TOKEN-1 to TOKEN-3).
 //!
-//! Both tokens work from the moment the new one exists until ten minutes after the host confirmed it; a host that lost
-//! its connection in between may come back with either.
+//! Both tokens are valid from the creation of the new one until ten minutes after the host confirms it, so a host that
+//! disconnects in between can reconnect with either.
 
 use std::time::Duration;
 
-use crate::limits::TOKEN_AGE;
+use crate::limits::TOKEN_ROTATION_AGE;
 use crate::moment::Moment;
 
-/// An unanswered or refused rotation is tried again after this.
+/// Retry delay for an unanswered or failed rotation.
 const RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
-/// The host has to write one file.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+/// Response timeout. The host only has to write one file.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct Rotation {
     due: Option<Moment>,
-    /// The id of the message under way; kept after its time is over, for a late answer.
+    /// Id of the pending request. Kept after the timeout, to match a late response.
     id: Option<String>,
     until: Option<Moment>,
 }
 
 impl Rotation {
-    /// At the beginning of a connection; an overdue token is replaced at once (R88).
-    pub(super) fn begin(&mut self, now: Moment, age: Duration) {
-        self.due = Some(now + TOKEN_AGE.saturating_sub(age));
+    /// Schedules rotation at the start of a connection. An overdue token is rotated immediately (R88).
+    pub(super) fn schedule(&mut self, now: Moment, age: Duration) {
+        self.due = Some(now + TOKEN_ROTATION_AGE.saturating_sub(age));
     }
 
     pub(super) fn deadline(&self) -> Option<Moment> {
@@ -34,7 +34,7 @@ impl Rotation {
         }
     }
 
-    /// True once when it is time. Should the caller not come up with a token, it is time again later.
+    /// Returns `true` once when rotation is due, and schedules a retry in case the caller supplies no token.
     pub(super) fn is_due(&mut self, now: Moment) -> bool {
         let due = self.due.is_some_and(|due| now >= due);
         if due {
@@ -45,26 +45,26 @@ impl Rotation {
 
     pub(super) fn sent(&mut self, now: Moment, id: String) {
         self.id = Some(id);
-        self.until = Some(now + ANSWER_WITHIN);
+        self.until = Some(now + RESPONSE_TIMEOUT);
     }
 
-    /// True when the host did not answer in time.
+    /// Returns `true` once if the response timed out.
     pub(super) fn is_unanswered(&mut self, now: Moment) -> bool {
-        let over = self.until.is_some_and(|until| now >= until);
-        if over {
+        let expired = self.until.is_some_and(|until| now >= until);
+        if expired {
             self.until = None;
         }
-        over
+        expired
     }
 
-    /// True when it is the answer to what was sent last.
-    pub(super) fn answered(&mut self, now: Moment, re: Option<&str>, ok: bool) -> bool {
+    /// Returns whether the response matches the last request.
+    pub(super) fn handle_response(&mut self, now: Moment, re: Option<&str>, ok: bool) -> bool {
         if self.id.is_none() || self.id.as_deref() != re {
             return false;
         }
         self.id = None;
         self.until = None;
-        self.due = Some(now + if ok { TOKEN_AGE } else { RETRY_AFTER });
+        self.due = Some(now + if ok { TOKEN_ROTATION_AGE } else { RETRY_AFTER });
         true
     }
 }

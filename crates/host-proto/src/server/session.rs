@@ -1,4 +1,4 @@
-//! One connection of one host, from the upgrade to its end.
+//! The server's state machine for one host connection, from the WebSocket upgrade until it closes.
 //!
 //! ```text
 //! Greeting ─ hello ─▶ Deciding ─ Admit ─▶ Open ─▶ Closed
@@ -12,33 +12,33 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::outbox::Outbox;
-use super::pacer::{Fate, Pacer};
+use super::pacer::{Pacer, SendDecision};
 use super::probe::Probe;
 use super::rotation::Rotation;
-use super::{Input, Output, Welcome};
+use super::{Input, Output, SessionParams};
 use crate::desired::DesiredState;
 use crate::frame::Frame;
-use crate::generation::{self, Mark, Standing};
-use crate::limits::{HELLO_WITHIN, MAX_MESSAGE, MAX_REPLICAS, TOKEN_GRACE};
-use crate::liveness::{Due, Liveness};
+use crate::generation::{self, StateVersion, SyncStatus};
+use crate::limits::{HELLO_TIMEOUT, MAX_MESSAGE, MAX_REPLICAS, TOKEN_GRACE};
+use crate::liveness::{Liveness, LivenessAction};
 use crate::message::{
     CloseCode, ErrorCode, ErrorMessage, Goodbye, Hello, HelloAck, HostRemoved, Intervals, Limits, Pong,
     ProtocolVersion, ToAgent, ToServer, TokenRotate, TokenRotated,
 };
 use crate::moment::Moment;
 use crate::secret::Secret;
-use crate::strikes::{Sentence, Strikes, fatal};
+use crate::strikes::{StrikeAction, Strikes, fatal};
 use crate::trim::Trim;
 use crate::version::{common_features, negotiate};
 
-/// What all sessions of a server share.
+/// Settings shared by all sessions of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// What the server speaks.
+    /// The server's protocol version.
     pub protocol: ProtocolVersion,
-    /// What it can.
+    /// The server's features.
     pub features: Vec<String>,
-    /// How often things happen; told to the host.
+    /// Intervals sent to the host.
     pub intervals: Intervals,
 }
 
@@ -51,17 +51,17 @@ impl Default for Settings {
 #[derive(Debug)]
 enum Phase {
     Greeting { until: Moment },
-    Deciding(Box<Introduced>),
+    Deciding(Box<NegotiatedHello>),
     Open(Box<Pacer>),
     Closed,
 }
 
-/// What of a hello is needed once it is admitted.
+/// The parts of a `hello` that are needed after admission.
 #[derive(Debug)]
-struct Introduced {
+struct NegotiatedHello {
     protocol: ProtocolVersion,
     features: Vec<String>,
-    applied: Option<Mark>,
+    applied: Option<StateVersion>,
 }
 
 /// The server's end of one connection.
@@ -80,12 +80,12 @@ pub struct Session {
 }
 
 impl Session {
-    /// A session whose socket was upgraded just now.
+    /// Creates a session for a newly upgraded socket.
     pub fn new(now: Moment, settings: Settings) -> Self {
         Self {
             liveness: Liveness::new(now, &settings.intervals),
             settings,
-            phase: Phase::Greeting { until: now + HELLO_WITHIN },
+            phase: Phase::Greeting { until: now + HELLO_TIMEOUT },
             strikes: Strikes::default(),
             outbox: Outbox::default(),
             rotation: Rotation::default(),
@@ -96,40 +96,40 @@ impl Session {
         }
     }
 
-    /// Takes one thing that happened.
+    /// Handles one input.
     pub fn handle(&mut self, now: Moment, input: Input) {
         if matches!(self.phase, Phase::Closed) {
             return;
         }
         match input {
-            Input::Text(text) => self.received(now, &text),
-            Input::Heard => self.heard(now),
+            Input::Text(text) => self.handle_text(now, &text),
+            Input::Activity => self.record_activity(now),
             Input::Sent => self.outbox.sent(),
-            Input::Timer => self.timer(now),
-            Input::Admit(welcome) => self.admit(now, welcome),
+            Input::Timer => self.handle_timer(now),
+            Input::Admit(params) => self.admit(now, params),
             Input::Refuse { code, error } => self.close(code, Some(error)),
             Input::Changed => {
                 if let Phase::Open(pacer) = &mut self.phase {
                     pacer.changed(now);
                 }
             }
-            Input::Desired(state) => self.desired(now, state),
+            Input::Desired(state) => self.handle_desired_state(now, state),
             Input::NoState => {
                 if let Phase::Open(pacer) = &mut self.phase {
-                    pacer.nothing(now);
+                    pacer.handle_no_state(now);
                 }
             }
             Input::Rotate(token) => self.rotate(now, token),
-            Input::Probe => self.begin_probe(now),
+            Input::Probe => self.start_probe(now),
             Input::Send(frame) => self.outbox.push(&frame),
             Input::Replaced => self.close(CloseCode::Replaced, None),
-            Input::Removed { reason } => self.removed(reason),
-            Input::Goodbye { reason, reconnect_after } => self.goodbye(reason, reconnect_after),
+            Input::Removed { reason } => self.close_as_removed(reason),
+            Input::Goodbye { reason, reconnect_after } => self.close_with_goodbye(reason, reconnect_after),
         }
         self.flush(now);
     }
 
-    /// The next thing to do.
+    /// Returns the next output.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
@@ -146,48 +146,47 @@ impl Session {
         Some(others.into_iter().flatten().fold(self.liveness.deadline(), Moment::min))
     }
 
-    /// Whether a state would be sent, so that the caller need not number one that would not. Its number does not
-    /// count.
-    pub fn is_news(&self, state: &DesiredState) -> bool {
+    /// Whether this state would be sent, ignoring its generation. If not, the caller need not allocate one.
+    pub fn would_send(&self, state: &DesiredState) -> bool {
         match &self.phase {
-            Phase::Open(pacer) => pacer.is_news(state),
+            Phase::Open(pacer) => pacer.would_send(state),
             _ => true,
         }
     }
 
-    /// Whether the host was admitted and the connection stands.
+    /// Whether the host is admitted and still connected.
     pub fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Open(_))
     }
 
-    fn heard(&mut self, now: Moment) {
-        self.liveness.heard(now);
-        if self.probe.heard() {
+    fn record_activity(&mut self, now: Moment) {
+        self.liveness.record_activity(now);
+        if self.probe.finish() {
             self.outputs.push_back(Output::Probed { alive: true });
         }
     }
 
-    fn received(&mut self, now: Moment, text: &str) {
-        self.heard(now);
+    fn handle_text(&mut self, now: Moment, text: &str) {
+        self.record_activity(now);
         let mut frame = match Frame::<ToServer>::decode(text) {
             Ok(frame) => frame,
-            Err(fault) => {
-                let sentence = self.strikes.judge(&fault);
-                return self.execute(sentence);
+            Err(violation) => {
+                let action = self.strikes.handle_decode_error(&violation);
+                return self.execute(action);
             }
         };
-        if let Some(fault) = self.out_of_place(&frame) {
-            let sentence = self.strikes.bad(frame.id, fault.to_owned());
-            return self.execute(sentence);
+        if let Some(violation) = self.protocol_violation(&frame) {
+            let action = self.strikes.record_violation(frame.id, violation.to_owned());
+            return self.execute(action);
         }
-        self.strikes.good();
-        // Here and nowhere else, so that nobody who gets a message has to remember it.
+        self.strikes.reset();
+        // Trim here, in one place, so that no consumer has to.
         frame.body.trim();
-        self.message(now, frame);
+        self.handle_message(now, frame);
     }
 
-    /// What a message that can be read has no business to be here.
-    fn out_of_place(&self, frame: &Frame<ToServer>) -> Option<&'static str> {
+    /// Returns why a well-formed message is invalid in the current phase.
+    fn protocol_violation(&self, frame: &Frame<ToServer>) -> Option<&'static str> {
         match (&self.phase, &frame.body) {
             (Phase::Greeting { .. }, ToServer::Hello(hello)) if hello.replicas.len() > MAX_REPLICAS => {
                 Some("too many replicas for one host")
@@ -201,19 +200,19 @@ impl Session {
         }
     }
 
-    fn message(&mut self, now: Moment, frame: Frame<ToServer>) {
+    fn handle_message(&mut self, now: Moment, frame: Frame<ToServer>) {
         match frame.body {
-            ToServer::Hello(hello) => self.hello(*hello),
+            ToServer::Hello(hello) => self.handle_hello(*hello),
             ToServer::Ping(ping) => {
                 let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: None };
-                self.outbox.push(&Frame::plain(ToAgent::Pong(pong)));
+                self.outbox.push(&Frame::notification(ToAgent::Pong(pong)));
             }
-            ToServer::Pong(_) => self.answered(),
+            ToServer::Pong(_) => self.handle_pong(),
             ToServer::Goodbye(goodbye) => {
                 self.outputs.push_back(Output::Left { reason: goodbye.reason });
                 self.close(CloseCode::Normal, None);
             }
-            ToServer::TokenRotated(rotated) => self.token_rotated(now, frame.re.as_deref(), rotated),
+            ToServer::TokenRotated(rotated) => self.handle_token_rotated(now, frame.re.as_deref(), rotated),
             body => {
                 if let (Phase::Open(pacer), ToServer::StateApplied(applied)) = (&mut self.phase, &body) {
                     pacer.applied(now, applied.generation);
@@ -224,7 +223,7 @@ impl Session {
         }
     }
 
-    fn hello(&mut self, hello: Hello) {
+    fn handle_hello(&mut self, hello: Hello) {
         let Some(protocol) = negotiate(self.settings.protocol, hello.protocol) else {
             let (own, theirs) = (self.settings.protocol, hello.protocol);
             let text = format!(
@@ -235,41 +234,43 @@ impl Session {
             return self.close(CloseCode::UnsupportedProtocol, Some(error));
         };
         let features = common_features(&self.settings.features, &hello.features);
-        self.phase = Phase::Deciding(Box::new(Introduced { protocol, features, applied: hello.applied() }));
+        self.phase =
+            Phase::Deciding(Box::new(NegotiatedHello { protocol, features, applied: hello.applied() }));
         self.outputs.push_back(Output::Hello(Box::new(hello)));
     }
 
-    fn admit(&mut self, now: Moment, welcome: Welcome) {
-        let Phase::Deciding(introduced) = &mut self.phase else { return };
-        let Introduced { protocol, features, applied } = introduced.as_mut();
+    fn admit(&mut self, now: Moment, params: SessionParams) {
+        let Phase::Deciding(negotiated) = &mut self.phase else { return };
+        let NegotiatedHello { protocol, features, applied } = negotiated.as_mut();
         let (features, applied) = (std::mem::take(features), applied.take());
-        let behind = generation::standing(&welcome.stored, applied.as_ref()) == Standing::Ahead;
+        let store_rolled_back =
+            generation::sync_status(&params.stored, applied.as_ref()) == SyncStatus::Ahead;
         let ack = HelloAck {
-            session_id: welcome.session_id,
-            session_secret: welcome.session_secret,
+            session_id: params.session_id,
+            session_secret: params.session_secret,
             protocol: *protocol,
             features,
-            time_at: welcome.time_at,
+            time_at: params.time_at,
             intervals: self.settings.intervals,
             limits: Limits::default(),
-            reconnect_spread_ms: millis(welcome.reconnect_spread),
-            notice: welcome.notice,
+            reconnect_spread_ms: millis(params.reconnect_spread),
+            notice: params.notice,
         };
-        self.outbox.push(&Frame::plain(ToAgent::HelloAck(ack)));
-        if let Some(applied) = applied.as_ref().filter(|_| behind) {
+        self.outbox.push(&Frame::notification(ToAgent::HelloAck(ack)));
+        if let Some(applied) = applied.as_ref().filter(|_| store_rolled_back) {
             self.outputs.push_back(Output::StoreIsBehind { applied: applied.generation });
         }
-        self.rotation.begin(now, welcome.token_age);
-        self.phase = Phase::Open(Box::new(Pacer::new(now, applied, welcome.stored, behind)));
+        self.rotation.schedule(now, params.token_age);
+        self.phase = Phase::Open(Box::new(Pacer::new(now, applied, params.stored, store_rolled_back)));
     }
 
-    fn desired(&mut self, now: Moment, mut state: Box<DesiredState>) {
+    fn handle_desired_state(&mut self, now: Moment, mut state: Box<DesiredState>) {
         let Phase::Open(pacer) = &mut self.phase else { return };
-        match pacer.planned(now, &mut state) {
-            Fate::Skip => {}
-            Fate::Refuse(reason) => self.outputs.push_back(Output::NotSent { reason }),
-            Fate::Send => match Frame::plain(ToAgent::DesiredState(state)).encode() {
-                Ok(text) if text.len() <= MAX_MESSAGE => self.outbox.state(text),
+        match pacer.handle_state(now, &mut state) {
+            SendDecision::Skip => {}
+            SendDecision::Refuse(reason) => self.outputs.push_back(Output::NotSent { reason }),
+            SendDecision::Send => match Frame::notification(ToAgent::DesiredState(state)).encode() {
+                Ok(text) if text.len() <= MAX_MESSAGE => self.outbox.set_state(text),
                 Ok(text) => {
                     let reason =
                         format!("the state is {} bytes, over the message limit of {MAX_MESSAGE}", text.len());
@@ -287,12 +288,12 @@ impl Session {
         self.next_id += 1;
         let id = format!("msg_{}", self.next_id);
         let body = ToAgent::TokenRotate(TokenRotate { host_token: token, grace_ms: millis(TOKEN_GRACE) });
-        self.outbox.push(&Frame::asking(id.clone(), body));
+        self.outbox.push(&Frame::request(id.clone(), body));
         self.rotation.sent(now, id);
     }
 
-    fn token_rotated(&mut self, now: Moment, re: Option<&str>, rotated: TokenRotated) {
-        if !self.rotation.answered(now, re, rotated.ok) {
+    fn handle_token_rotated(&mut self, now: Moment, re: Option<&str>, rotated: TokenRotated) {
+        if !self.rotation.handle_response(now, re, rotated.ok) {
             return;
         }
         self.outputs.push_back(match rotated {
@@ -301,15 +302,15 @@ impl Session {
         });
     }
 
-    fn begin_probe(&mut self, now: Moment) {
-        self.probe.begin(now);
+    fn start_probe(&mut self, now: Moment) {
+        self.probe.start(now);
         let ping = self.liveness.ping(now);
         self.outputs.push_back(Output::Ping);
-        self.outbox.push(&Frame::plain(ToAgent::Ping(ping)));
+        self.outbox.push(&Frame::notification(ToAgent::Ping(ping)));
     }
 
-    fn answered(&mut self) {
-        self.liveness.answered();
+    fn handle_pong(&mut self) {
+        self.liveness.record_pong();
         self.set_degraded(false);
     }
 
@@ -320,22 +321,22 @@ impl Session {
         }
     }
 
-    fn timer(&mut self, now: Moment) {
+    fn handle_timer(&mut self, now: Moment) {
         if let Phase::Greeting { until } = self.phase
             && now >= until
         {
             let error = fatal(ErrorCode::BadMessage, "no hello within five seconds");
             return self.close(CloseCode::BadMessage, Some(error));
         }
-        if self.probe.failed(now) {
+        if self.probe.poll_expired(now) {
             self.outputs.push_back(Output::Probed { alive: false });
         }
-        match self.liveness.due(now) {
-            Due::Nothing => {}
-            Due::Dead => return self.close(CloseCode::IdleTimeout, None),
-            Due::Ping(ping) => {
+        match self.liveness.poll_action(now) {
+            LivenessAction::Nothing => {}
+            LivenessAction::Dead => return self.close(CloseCode::IdleTimeout, None),
+            LivenessAction::Ping(ping) => {
                 self.outputs.push_back(Output::Ping);
-                self.outbox.push(&Frame::plain(ToAgent::Ping(ping)));
+                self.outbox.push(&Frame::notification(ToAgent::Ping(ping)));
                 if self.liveness.is_stuck() {
                     self.set_degraded(true);
                 }
@@ -353,30 +354,30 @@ impl Session {
         }
     }
 
-    fn removed(&mut self, reason: String) {
-        let removed = Frame::plain(ToAgent::HostRemoved(HostRemoved { reason }));
-        self.say_at_last(&removed);
+    fn close_as_removed(&mut self, reason: String) {
+        let removed = Frame::notification(ToAgent::HostRemoved(HostRemoved { reason }));
+        self.send_final(&removed);
         self.close(CloseCode::HostRemoved, None);
     }
 
-    fn goodbye(&mut self, reason: String, after: Duration) {
+    fn close_with_goodbye(&mut self, reason: String, after: Duration) {
         let body = Goodbye { reason, reconnect_after_ms: Some(millis(after)) };
-        self.say_at_last(&Frame::plain(ToAgent::Goodbye(body)));
+        self.send_final(&Frame::notification(ToAgent::Goodbye(body)));
         self.close(CloseCode::Restart, None);
     }
 
-    fn execute(&mut self, sentence: Sentence) {
-        match sentence {
-            Sentence::Drop => {}
-            Sentence::Answer { re, error } => {
-                self.outbox.push(&Frame::answering(re, ToAgent::Error(error)));
+    fn execute(&mut self, action: StrikeAction) {
+        match action {
+            StrikeAction::Drop => {}
+            StrikeAction::Respond { re, error } => {
+                self.outbox.push(&Frame::response(re, ToAgent::Error(error)));
             }
-            Sentence::Close { code, error } => self.close(code, Some(error)),
+            StrikeAction::Close { code, error } => self.close(code, Some(error)),
         }
     }
 
-    /// Past everything that waits: the connection ends with it.
-    fn say_at_last(&mut self, frame: &Frame<ToAgent>) {
+    /// Sends the last frame before closing, bypassing the queue.
+    fn send_final(&mut self, frame: &Frame<ToAgent>) {
         if let Ok(text) = frame.encode() {
             self.outputs.push_back(Output::Send(text));
         }
@@ -384,9 +385,9 @@ impl Session {
 
     fn close(&mut self, code: CloseCode, error: Option<ErrorMessage>) {
         if let Some(error) = error {
-            self.say_at_last(&Frame::plain(ToAgent::Error(error)));
+            self.send_final(&Frame::notification(ToAgent::Error(error)));
         }
-        if self.probe.heard() {
+        if self.probe.finish() {
             self.outputs.push_back(Output::Probed { alive: false });
         }
         self.outputs.push_back(Output::Close { code, reason: code.reason().to_owned() });
@@ -395,7 +396,7 @@ impl Session {
 
     fn flush(&mut self, now: Moment) {
         if let Phase::Open(pacer) = &mut self.phase
-            && let Some(plan) = pacer.due(now)
+            && let Some(plan) = pacer.poll_plan(now)
         {
             self.outputs.push_back(Output::Plan(plan));
         }

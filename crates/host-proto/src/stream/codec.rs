@@ -1,7 +1,7 @@
 //! The binary frame `[kind: u8][stream id: u32][payload]`. Integers are big-endian.
 
 use super::{HEADER, MAX_DATA, TerminalSize};
-use crate::limits::TEXT;
+use crate::limits::MAX_TEXT_CHARS;
 
 /// Where data comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum Payload {
     Signal(String),
     /// Kind 8, to the server: the exit code. It ends the stream.
     Exit(i32),
-    /// Kind 9: ends the stream at once.
+    /// Kind 9: aborts the stream.
     Reset(Reset),
     /// Kind 10, to the server: the process runs, or the port accepted the connection.
     Opened,
@@ -39,13 +39,12 @@ pub enum Payload {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Reset {
-    /// The kind of cause.
     pub code: ResetCode,
     /// The cause, in one line.
     pub reason: String,
 }
 
-/// The kind of cause of a [`Reset`].
+/// The category of a `Reset`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResetCode {
     /// The client or the TCP peer aborted. Unknown codes are read as this.
@@ -58,7 +57,7 @@ pub enum ResetCode {
     Forbidden = 5,
     /// The process or connection could not be started.
     Failed = 6,
-    /// There are [`super::MAX_STREAMS`] already.
+    /// The connection has reached `MAX_STREAMS`.
     Busy = 7,
 }
 
@@ -66,7 +65,7 @@ impl Reset {
     /// A reset. The reason is cut to one printable line that fits a frame.
     pub fn new(code: ResetCode, reason: impl Into<String>) -> Self {
         let mut reason = reason.into();
-        crate::trim::line(&mut reason, TEXT);
+        crate::trim::sanitize_line(&mut reason, MAX_TEXT_CHARS);
         Self { code, reason }
     }
 }
@@ -97,19 +96,19 @@ impl Payload {
         }
     }
 
-    /// Reads a frame: its stream and content.
+    /// Decodes a frame into its stream id and payload.
     ///
     /// # Errors
-    /// If the kind is unknown or the payload does not fit it.
+    /// If the kind is unknown or the payload is invalid for it.
     pub fn decode(frame: &[u8]) -> Result<(u32, Self), MalformedFrame> {
         let (&[kind, a, b, c, d], body) =
             frame.split_first_chunk::<HEADER>().ok_or(MalformedFrame { stream_id: None })?;
         let id = u32::from_be_bytes([a, b, c, d]);
-        let payload = Self::of_kind(kind, body).ok_or(MalformedFrame { stream_id: Some(id) })?;
+        let payload = Self::decode_body(kind, body).ok_or(MalformedFrame { stream_id: Some(id) })?;
         Ok((id, payload))
     }
 
-    fn of_kind(kind: u8, body: &[u8]) -> Option<Self> {
+    fn decode_body(kind: u8, body: &[u8]) -> Option<Self> {
         Some(match (kind, body) {
             _ if body.len() > MAX_DATA => return None,
             (1, [_, ..]) => Self::Data(Channel::In, body.to_vec()),

@@ -16,7 +16,7 @@ const ACK_STEP: u64 = WINDOW / 4;
 const CHUNK: usize = 64 << 10;
 /// Above this many queued chunks, the interleaving of stdout and stderr is given up to bound memory.
 const MAX_CHUNKS: usize = 1024;
-/// The most resizes and signals that wait. The oldest is dropped.
+/// Maximum number of queued resizes and signals. The oldest is dropped.
 const MAX_CONTROLS: usize = 16;
 
 /// Which end of the connection.
@@ -47,7 +47,7 @@ struct State {
     streams: BTreeMap<u32, Entry>,
     outbound: Outbound,
     /// How many bytes may still be in flight for streams that were dropped.
-    late: u64,
+    late_data_budget: u64,
 }
 
 #[derive(Debug, Default)]
@@ -83,7 +83,14 @@ impl Mux {
     /// A connection without streams.
     pub fn new(side: Side) -> Self {
         let (streams, outbound) = Default::default();
-        Self(Arc::new(Mutex::new(State { side, last_id: 0, closed: false, streams, outbound, late: 0 })))
+        Self(Arc::new(Mutex::new(State {
+            side,
+            last_id: 0,
+            closed: false,
+            streams,
+            outbound,
+            late_data_budget: 0,
+        })))
     }
 
     /// Starts a stream on the server. The caller sends its ID to the host.
@@ -96,7 +103,7 @@ impl Mux {
         state.insert(id).map(|()| Stream { id, mux: self.clone() })
     }
 
-    /// Starts a stream that the server asked for. If that is not possible, the server is told.
+    /// Accepts a stream that the server requested. On failure, sends a reset to the server.
     pub fn accept(&self, id: u32) -> Option<Stream> {
         let mut state = self.lock();
         match state.insert(id) {
@@ -106,7 +113,7 @@ impl Mux {
         None
     }
 
-    /// Takes a binary frame. Returns whether it was expected; other frames count against the peer's message rate.
+    /// Handles a binary frame. Returns whether it was expected; other frames count against the peer's message rate.
     pub fn receive(&self, frame: &[u8]) -> bool {
         let decoded = Payload::decode(frame);
         let state = &mut *self.lock();
@@ -135,7 +142,7 @@ impl Mux {
         Poll::Ready(payload.encode(id))
     }
 
-    /// The connection has ended, and so has every stream (REQ-13).
+    /// Closes the connection and resets every stream (REQ-13).
     pub fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
@@ -153,7 +160,6 @@ impl Mux {
 
 /// The methods that wait can run concurrently, within one task.
 impl Stream {
-    /// Its ID on the connection.
     pub const fn id(&self) -> u32 {
         self.id
     }
@@ -190,10 +196,10 @@ impl Stream {
         state.outbound.push(self.id, payload);
     }
 
-    /// The next [`Payload::Opened`], `Data`, `Eof` or `Exit`. Asking acknowledges the data that was returned before.
+    /// Returns the next `Opened`, `Data`, `Eof` or `Exit`. Each call acknowledges the data returned earlier.
     ///
     /// # Errors
-    /// If the stream was reset, after everything that arrived before.
+    /// If the stream was reset, once all earlier payloads are consumed.
     pub async fn recv(&self) -> Result<Payload, Reset> {
         self.wait(|entry, outbound| {
             if entry.delivered - entry.granted >= ACK_STEP && entry.reset.is_none() {
@@ -246,7 +252,7 @@ impl Drop for Stream {
             state.reset(self.id, Reset::new(ResetCode::Aborted, "connection reset by peer"));
         }
         state.streams.remove(&self.id);
-        state.late = (state.late + WINDOW).min(WINDOW * MAX_STREAMS as u64);
+        state.late_data_budget = (state.late_data_budget + WINDOW).min(WINDOW * MAX_STREAMS as u64);
     }
 }
 
@@ -276,7 +282,7 @@ impl State {
         self.outbound.push(id, Payload::Reset(reset));
     }
 
-    /// A frame for a stream that has ended here.
+    /// Handles a frame for a stream that has ended locally.
     fn receive_late(&mut self, id: u32, payload: Option<Payload>) -> bool {
         let size = match payload {
             Some(Payload::Data(_, data)) => data.len() as u64,
@@ -287,7 +293,7 @@ impl State {
             }
             _ => MAX_DATA as u64,
         };
-        self.late.checked_sub(size).map(|left| self.late = left).is_some()
+        self.late_data_budget.checked_sub(size).map(|left| self.late_data_budget = left).is_some()
     }
 }
 

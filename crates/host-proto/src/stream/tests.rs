@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use super::*;
 
 /// Polls once.
-fn now<T>(future: impl Future<Output = T>) -> Option<T> {
+fn poll_once<T>(future: impl Future<Output = T>) -> Option<T> {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => Some(value),
         Poll::Pending => None,
@@ -14,7 +14,7 @@ fn now<T>(future: impl Future<Output = T>) -> Option<T> {
 }
 
 fn frames(mux: &Mux) -> Vec<Vec<u8>> {
-    std::iter::from_fn(|| now(std::future::poll_fn(|cx| mux.poll_transmit(cx)))).collect()
+    std::iter::from_fn(|| poll_once(std::future::poll_fn(|cx| mux.poll_transmit(cx)))).collect()
 }
 
 struct Link {
@@ -27,7 +27,7 @@ impl Link {
         Self { server: Mux::new(Side::Server), agent: Mux::new(Side::Agent) }
     }
 
-    fn carry(&self) {
+    fn deliver(&self) {
         for (from, to) in [(&self.server, &self.agent), (&self.agent, &self.server)] {
             frames(from).iter().for_each(|frame| assert!(to.receive(frame)));
         }
@@ -35,18 +35,18 @@ impl Link {
 
     /// The server's and the agent's end of a stream.
     fn open(&self) -> (Stream, Stream) {
-        let near = self.server.open().unwrap();
-        let far = self.agent.accept(near.id()).unwrap();
-        far.notify(Payload::Opened);
-        self.carry();
-        assert_eq!(now(near.recv()), Some(Ok(Payload::Opened)));
-        (near, far)
+        let server_end = self.server.open().unwrap();
+        let agent_end = self.agent.accept(server_end.id()).unwrap();
+        agent_end.notify(Payload::Opened);
+        self.deliver();
+        assert_eq!(poll_once(server_end.recv()), Some(Ok(Payload::Opened)));
+        (server_end, agent_end)
     }
 }
 
 fn drain(stream: &Stream) -> Vec<u8> {
     let mut all = Vec::new();
-    while let Some(Ok(Payload::Data(_, data))) = now(stream.recv()) {
+    while let Some(Ok(Payload::Data(_, data))) = poll_once(stream.recv()) {
         all.extend(data);
     }
     all
@@ -79,17 +79,17 @@ fn req_4_a_stalled_stream_holds_one_window_and_stalls_no_other() {
     let data: Vec<u8> = (0..3 * WINDOW).map(|it| (it % 251) as u8).collect();
     let mut flooding = pin!(flood.send(Channel::Out, &data));
     for _ in 0..3 {
-        assert_eq!(now(flooding.as_mut()), None);
-        assert_eq!(now(writer.send(Channel::Out, b"echo")), Some(Ok(())));
-        link.carry();
+        assert_eq!(poll_once(flooding.as_mut()), None);
+        assert_eq!(poll_once(writer.send(Channel::Out, b"echo")), Some(Ok(())));
+        link.deliver();
         assert_eq!(drain(&reader), b"echo");
     }
     let mut received = drain(&stalled);
     assert_eq!(received.len() as u64, WINDOW);
     for done in [None, Some(Ok(()))] {
-        link.carry();
-        assert_eq!(now(flooding.as_mut()), done);
-        link.carry();
+        link.deliver();
+        assert_eq!(poll_once(flooding.as_mut()), done);
+        link.deliver();
         received.extend(drain(&stalled));
     }
     assert!(received == data);
@@ -99,8 +99,8 @@ fn req_4_a_stalled_stream_holds_one_window_and_stalls_no_other() {
 fn h25_a_keystroke_does_not_wait_for_queued_bulk_data() {
     let link = Link::new();
     let ((bulk, _far), (terminal, _other)) = (link.open(), link.open());
-    now(bulk.send(Channel::In, &vec![0; 1 << 20])).unwrap().unwrap();
-    now(terminal.send(Channel::In, b"x")).unwrap().unwrap();
+    poll_once(bulk.send(Channel::In, &vec![0; 1 << 20])).unwrap().unwrap();
+    poll_once(terminal.send(Channel::In, b"x")).unwrap().unwrap();
     let position = frames(&link.server).iter().position(|frame| frame.ends_with(b"x"));
     assert!(position.is_some_and(|it| it <= 1), "{position:?}");
 }
@@ -112,24 +112,24 @@ fn a_protocol_violation_resets_only_its_stream() {
     let misdirected = vec![Payload::Data(Channel::In, vec![0])];
     for payloads in [over, late, misdirected, vec![Payload::Ack(1)], vec![Payload::Opened]] {
         let link = Link::new();
-        let ((bad, far), (good, _other)) = (link.open(), link.open());
+        let ((bad, agent_end), (good, _other)) = (link.open(), link.open());
         let expected = payloads.iter().filter(|it| link.server.receive(&it.encode(bad.id()))).count();
         assert_eq!(expected, payloads.len() - 1);
-        link.carry();
-        assert_eq!(now(far.control()).unwrap().unwrap_err().code, ResetCode::Protocol);
-        assert_eq!(now(good.send(Channel::In, b"a")), Some(Ok(())));
+        link.deliver();
+        assert_eq!(poll_once(agent_end.control()).unwrap().unwrap_err().code, ResetCode::Protocol);
+        assert_eq!(poll_once(good.send(Channel::In, b"a")), Some(Ok(())));
     }
 }
 
 #[test]
 fn data_in_flight_to_a_dropped_stream_does_not_count_against_the_host() {
     let link = Link::new();
-    let (near, far) = link.open();
-    now(far.send(Channel::Out, &vec![0; 1 << 20])).unwrap().unwrap();
-    drop(near);
-    link.carry();
-    assert_eq!(now(far.control()).unwrap().unwrap_err().code, ResetCode::Aborted);
-    assert!(!link.server.receive(&Payload::Data(Channel::Out, vec![0]).encode(far.id())));
+    let (server_end, agent_end) = link.open();
+    poll_once(agent_end.send(Channel::Out, &vec![0; 1 << 20])).unwrap().unwrap();
+    drop(server_end);
+    link.deliver();
+    assert_eq!(poll_once(agent_end.control()).unwrap().unwrap_err().code, ResetCode::Aborted);
+    assert!(!link.server.receive(&Payload::Data(Channel::Out, vec![0]).encode(agent_end.id())));
 }
 
 #[test]
@@ -137,21 +137,21 @@ fn a_stream_that_is_cancelled_before_the_host_knows_it_is_reset_when_it_opens() 
     let link = Link::new();
     let id = link.server.open().unwrap().id();
     frames(&link.server).iter().for_each(|frame| assert!(!link.agent.receive(frame)));
-    let far = link.agent.accept(id).unwrap();
-    far.notify(Payload::Opened);
+    let agent_end = link.agent.accept(id).unwrap();
+    agent_end.notify(Payload::Opened);
     frames(&link.agent).iter().for_each(|frame| assert!(!link.server.receive(frame)));
-    link.carry();
-    assert!(now(far.control()).unwrap().is_err());
+    link.deliver();
+    assert!(poll_once(agent_end.control()).unwrap().is_err());
 }
 
 #[test]
 fn h26_alternating_tiny_writes_are_merged() {
     let link = Link::new();
-    let (near, far) = link.open();
+    let (server_end, agent_end) = link.open();
     for channel in [Channel::Out, Channel::Err].repeat(20_000) {
-        assert!(link.server.receive(&Payload::Data(channel, vec![7]).encode(far.id())));
+        assert!(link.server.receive(&Payload::Data(channel, vec![7]).encode(agent_end.id())));
     }
-    let chunks: Vec<_> = std::iter::from_fn(|| now(near.recv())).collect();
+    let chunks: Vec<_> = std::iter::from_fn(|| poll_once(server_end.recv())).collect();
     let size = |it: &Result<Payload, Reset>| if let Ok(Payload::Data(_, data)) = it { data.len() } else { 0 };
     assert_eq!(chunks.iter().map(size).sum::<usize>(), 40_000);
     assert!(chunks.len() < 1100);
@@ -163,8 +163,8 @@ fn req_13_streams_are_limited_and_end_with_the_connection() {
     let streams: Vec<_> = (0..MAX_STREAMS).map(|_| link.open()).collect();
     assert_eq!(link.server.open().unwrap_err().code, ResetCode::Busy);
     link.server.close();
-    for (near, _) in &streams {
-        assert_eq!(now(near.recv()).unwrap().unwrap_err().code, ResetCode::Disconnected);
+    for (server_end, _) in &streams {
+        assert_eq!(poll_once(server_end.recv()).unwrap().unwrap_err().code, ResetCode::Disconnected);
     }
     assert_eq!(link.server.open().unwrap_err().code, ResetCode::Disconnected);
 }

@@ -12,7 +12,7 @@ pub const BACKUPS_PATH: &str = "/api/agent/v1/backups";
 pub const OFFSET_HEADER: &str = "muster-offset";
 /// The header that marks the last part. Its response comes when the backup is on the server's disk.
 pub const LAST_HEADER: &str = "muster-last";
-/// The largest part, in bytes.
+/// Maximum part size in bytes.
 pub const MAX_PART: usize = 8 << 20;
 /// The feature of an agent that archives and restores extended attributes.
 pub const XATTRS: &str = "xattrs";
@@ -20,11 +20,10 @@ pub const XATTRS: &str = "xattrs";
 /// Back up a volume. The result's digest is that of the zstd stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
-    /// The backup's ID.
     pub backup_id: String,
     /// What to read.
     pub source: Data,
-    /// Stop the volume's containers meanwhile.
+    /// Stop the volume's containers during the backup.
     #[serde(default)]
     pub stop: bool,
 }
@@ -32,7 +31,6 @@ pub struct Backup {
 /// Restore one backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreItem {
-    /// The backup's ID.
     pub backup_id: String,
     /// `sha256:…` of the zstd stream.
     pub digest: String,
@@ -48,9 +46,8 @@ pub enum Data {
     Volume(String),
     /// The standard output or input of a shell command.
     Command {
-        /// Where it runs.
+        /// The replica that runs the command.
         replica_id: ReplicaId,
-        /// The command.
         command: Secret,
     },
 }

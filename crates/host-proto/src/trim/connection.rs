@@ -1,8 +1,10 @@
-//! What a host says about its connection, and who it says to be.
+//! Limits for connection and identity messages.
 
-use super::{Trim, line, list, maybe, shorten};
-use crate::limits::{NAME, PARTS, PORTS, TAKEN_BLOCKS, TEXT, WORD};
-use crate::message::{AgentBuild, ErrorMessage, Foreign, Goodbye, Hello, Identity, TakenBlock, TokenRotated};
+use super::{Trim, sanitize_line, sanitize_optional, trim_list, truncate_list};
+use crate::limits::{
+    MAX_FACT_ITEMS, MAX_NAME_CHARS, MAX_PORTS, MAX_SHORT_TEXT_CHARS, MAX_TEXT_CHARS, MAX_USED_SUBNETS,
+};
+use crate::message::{AgentBuild, ErrorMessage, Foreign, Goodbye, Hello, Identity, TokenRotated, UsedSubnet};
 use crate::secret::Secret;
 
 impl Trim for Hello {
@@ -23,16 +25,16 @@ impl Trim for Hello {
             replicas_known: _,
             foreign,
         } = self;
-        shorten(features, PARTS);
-        features.iter_mut().for_each(|feature| line(feature, WORD));
+        truncate_list(features, MAX_FACT_ITEMS);
+        features.iter_mut().for_each(|feature| sanitize_line(feature, MAX_SHORT_TEXT_CHARS));
         agent.trim();
         identity.trim();
-        line(time_at, WORD);
+        sanitize_line(time_at, MAX_SHORT_TEXT_CHARS);
         facts.trim();
-        maybe(epoch, WORD);
-        section_hashes.values_mut().for_each(|hash| line(hash, WORD));
-        // A replica that is not in the list is gone, so the list stays as long as it is: see the session.
-        list(replicas, usize::MAX);
+        sanitize_optional(epoch, MAX_SHORT_TEXT_CHARS);
+        section_hashes.values_mut().for_each(|hash| sanitize_line(hash, MAX_SHORT_TEXT_CHARS));
+        // Not truncated, because a missing replica counts as removed. The session rejects oversized lists.
+        trim_list(replicas, usize::MAX);
         foreign.trim();
     }
 }
@@ -40,16 +42,20 @@ impl Trim for Hello {
 impl Trim for AgentBuild {
     fn trim(&mut self) {
         let Self { version, arch, os, started_at } = self;
-        [version, arch, os, started_at].into_iter().for_each(|text| line(text, WORD));
+        [version, arch, os, started_at]
+            .into_iter()
+            .for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
     }
 }
 
 impl Trim for Identity {
     fn trim(&mut self) {
         let Self { machine_id, instance_id, boot_id, wg_public_key, session_secret_prev } = self;
-        [machine_id, instance_id, boot_id, wg_public_key].into_iter().for_each(|text| line(text, WORD));
-        // One that is longer than ours is a wrong one, and stays one.
-        if session_secret_prev.as_ref().is_some_and(|secret| secret.expose().len() > NAME) {
+        [machine_id, instance_id, boot_id, wg_public_key]
+            .into_iter()
+            .for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
+        // An oversized secret is invalid; replace it with a short one that is also invalid.
+        if session_secret_prev.as_ref().is_some_and(|secret| secret.expose().len() > MAX_NAME_CHARS) {
             *session_secret_prev = Some(Secret::new("too long"));
         }
     }
@@ -58,36 +64,36 @@ impl Trim for Identity {
 impl Trim for Foreign {
     fn trim(&mut self) {
         let Self { containers: _, networks: _, ports, blocks } = self;
-        shorten(ports, PORTS);
-        list(blocks, TAKEN_BLOCKS);
+        truncate_list(ports, MAX_PORTS);
+        trim_list(blocks, MAX_USED_SUBNETS);
     }
 }
 
-impl Trim for TakenBlock {
+impl Trim for UsedSubnet {
     fn trim(&mut self) {
         let Self { by: _, block, name } = self;
-        line(block, WORD);
-        line(name, NAME);
+        sanitize_line(block, MAX_SHORT_TEXT_CHARS);
+        sanitize_line(name, MAX_NAME_CHARS);
     }
 }
 
 impl Trim for Goodbye {
     fn trim(&mut self) {
         let Self { reason, reconnect_after_ms: _ } = self;
-        line(reason, TEXT);
+        sanitize_line(reason, MAX_TEXT_CHARS);
     }
 }
 
 impl Trim for TokenRotated {
     fn trim(&mut self) {
         let Self { ok: _, error } = self;
-        maybe(error, TEXT);
+        sanitize_optional(error, MAX_TEXT_CHARS);
     }
 }
 
 impl Trim for ErrorMessage {
     fn trim(&mut self) {
         let Self { code: _, message, fatal: _, retry_after_ms: _ } = self;
-        line(message, TEXT);
+        sanitize_line(message, MAX_TEXT_CHARS);
     }
 }

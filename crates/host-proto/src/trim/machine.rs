@@ -1,7 +1,9 @@
-//! What a host says that it is, and how much of it is in use. More cannot be free than there is.
+//! Limits for host facts and metrics. Free amounts are clamped to their totals.
 
-use super::{Trim, line, list, shorten};
-use crate::limits::{MAX_ITEMS, MAX_REPLICAS, NAME, PARTS, TEXT, WORD};
+use super::{Trim, sanitize_line, trim_list, truncate_list};
+use crate::limits::{
+    MAX_FACT_ITEMS, MAX_ITEMS, MAX_NAME_CHARS, MAX_REPLICAS, MAX_SHORT_TEXT_CHARS, MAX_TEXT_CHARS,
+};
 use crate::mesh::MeshStatus;
 use crate::message::{
     Disk, DiskMetrics, DockerFacts, EngineMetrics, Facts, HostMetrics, Metrics, NetMetrics, ReplicaMetrics,
@@ -27,21 +29,21 @@ impl Trim for Facts {
             wait_for_server: _,
             telemetry: _,
         } = self;
-        [kernel, arch, virtualization].into_iter().for_each(|text| line(text, WORD));
-        [hostname, os_release].into_iter().for_each(|text| line(text, NAME));
-        list(disk, PARTS);
+        [kernel, arch, virtualization].into_iter().for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
+        [hostname, os_release].into_iter().for_each(|text| sanitize_line(text, MAX_NAME_CHARS));
+        trim_list(disk, MAX_FACT_ITEMS);
         docker.trim();
         wg.trim();
         // A host has an address on each of its networks.
-        [public_ips, private_ips].into_iter().for_each(|addresses| shorten(addresses, MAX_ITEMS));
+        [public_ips, private_ips].into_iter().for_each(|addresses| truncate_list(addresses, MAX_ITEMS));
     }
 }
 
 impl Trim for Disk {
     fn trim(&mut self) {
         let Self { mount, total_bytes, free_bytes, fs } = self;
-        line(mount, NAME);
-        line(fs, WORD);
+        sanitize_line(mount, MAX_NAME_CHARS);
+        sanitize_line(fs, MAX_SHORT_TEXT_CHARS);
         *free_bytes = (*free_bytes).min(*total_bytes);
     }
 }
@@ -61,16 +63,16 @@ impl Trim for DockerFacts {
             containerd_root,
             host_access: _,
         } = self;
-        let words = [version, api_min, api_max, api, storage_driver, firewall_backend, cgroup_version];
-        words.into_iter().for_each(|text| line(text, WORD));
-        containerd_root.iter_mut().chain([root_dir]).for_each(|path| line(path, NAME));
+        let short_fields = [version, api_min, api_max, api, storage_driver, firewall_backend, cgroup_version];
+        short_fields.into_iter().for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
+        containerd_root.iter_mut().chain([root_dir]).for_each(|path| sanitize_line(path, MAX_NAME_CHARS));
     }
 }
 
 impl Trim for WireGuardFacts {
     fn trim(&mut self) {
         let Self { mode, mtu: _ } = self;
-        line(mode, WORD);
+        sanitize_line(mode, MAX_SHORT_TEXT_CHARS);
     }
 }
 
@@ -88,23 +90,23 @@ impl Trim for Metrics {
             foreign_ports,
             dropped_before: _,
         } = self;
-        line(at, WORD);
+        sanitize_line(at, MAX_SHORT_TEXT_CHARS);
         host.trim();
         mesh.trim();
         engine.trim();
-        list(replicas, MAX_REPLICAS);
-        super::shorten(foreign_ports, 1024);
-        super::shorten(ingress, MAX_REPLICAS);
+        trim_list(replicas, MAX_REPLICAS);
+        super::truncate_list(foreign_ports, 1024);
+        super::truncate_list(ingress, MAX_REPLICAS);
     }
 }
 
 impl Trim for MeshStatus {
     fn trim(&mut self) {
         let Self { backend, problems, links } = self;
-        backend.iter_mut().for_each(|text| line(text, WORD));
-        shorten(problems, PARTS);
-        problems.iter_mut().for_each(|text| line(text, TEXT));
-        shorten(links, MAX_ITEMS);
+        backend.iter_mut().for_each(|text| sanitize_line(text, MAX_SHORT_TEXT_CHARS));
+        truncate_list(problems, MAX_FACT_ITEMS);
+        problems.iter_mut().for_each(|text| sanitize_line(text, MAX_TEXT_CHARS));
+        truncate_list(links, MAX_ITEMS);
     }
 }
 
@@ -122,16 +124,16 @@ impl Trim for HostMetrics {
         } = self;
         *cpu_busy_us = (*cpu_busy_us).min(*cpu_total_us);
         *mem_available_bytes = (*mem_available_bytes).min(*mem_total_bytes);
-        list(disk, PARTS);
+        trim_list(disk, MAX_FACT_ITEMS);
         // An interface for each network and each container.
-        list(net, MAX_ITEMS);
+        trim_list(net, MAX_ITEMS);
     }
 }
 
 impl Trim for DiskMetrics {
     fn trim(&mut self) {
         let Self { mount, total_bytes, free_bytes, inodes_total, inodes_free } = self;
-        line(mount, NAME);
+        sanitize_line(mount, MAX_NAME_CHARS);
         *free_bytes = (*free_bytes).min(*total_bytes);
         *inodes_free = (*inodes_free).min(*inodes_total);
     }
@@ -140,7 +142,7 @@ impl Trim for DiskMetrics {
 impl Trim for NetMetrics {
     fn trim(&mut self) {
         let Self { iface, rx_bytes: _, tx_bytes: _, rx_drops: _ } = self;
-        line(iface, WORD);
+        sanitize_line(iface, MAX_SHORT_TEXT_CHARS);
     }
 }
 
@@ -153,7 +155,7 @@ impl Trim for EngineMetrics {
 
 impl Trim for ReplicaMetrics {
     fn trim(&mut self) {
-        // Numbers only; identifiers are checked where they are read.
+        // Numbers only; identifiers are validated during deserialization.
         let Self {
             replica_id: _,
             cpu_us: _,

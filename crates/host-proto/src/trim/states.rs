@@ -1,13 +1,14 @@
-//! What a host says about the state that it was told, and about its replicas.
+//! Limits for apply results and replica reports.
 
 use std::collections::BTreeSet;
 
-use super::{Trim, line, list, maybe, shorten};
+use super::{Trim, sanitize_line, sanitize_optional, trim_list, truncate_list};
 use crate::desired::{Section, is_sha256};
 use crate::limits::{
-    LAST_LINES, LEFT_VOLUMES, MAX_ITEMS, MAX_REPLICAS, NAME, PARTS, TAKEN_BLOCKS, TEXT, WORD,
+    MAX_FACT_ITEMS, MAX_ITEMS, MAX_LAST_LINES, MAX_NAME_CHARS, MAX_ORPHANED_VOLUMES, MAX_REPLICAS,
+    MAX_SHORT_TEXT_CHARS, MAX_TEXT_CHARS, MAX_USED_SUBNETS,
 };
-use crate::message::{LeftVolume, ReplicaStatus, SectionResult, StateApplied};
+use crate::message::{OrphanedVolume, ReplicaStatus, SectionResult, StateApplied};
 use crate::report::{ItemResult, ReplicaReport};
 
 impl Trim for StateApplied {
@@ -27,55 +28,55 @@ impl Trim for StateApplied {
             inventory,
             duration_ms: _,
         } = self;
-        line(epoch, WORD);
+        sanitize_line(epoch, MAX_SHORT_TEXT_CHARS);
         inventory.trim();
         sections.values_mut().for_each(Trim::trim);
-        // An item that is not in the list succeeded, so sections whose items are cut off did not.
+        // An unlisted item counts as successful, so mark sections with dropped items as failed.
         let lost: BTreeSet<Section> = items.iter().skip(MAX_ITEMS).map(|item| item.section).collect();
         for (_, section) in sections.iter_mut().filter(|(name, _)| lost.contains(name)) {
             section.ok = false;
             section.error.get_or_insert_with(|| "too many failed items to report".to_owned());
         }
-        list(items, MAX_ITEMS);
-        list(replicas, MAX_REPLICAS);
-        shorten(removed, MAX_REPLICAS);
+        trim_list(items, MAX_ITEMS);
+        trim_list(replicas, MAX_REPLICAS);
+        truncate_list(removed, MAX_REPLICAS);
         if let Some(blocks) = blocks {
-            list(blocks, TAKEN_BLOCKS);
+            trim_list(blocks, MAX_USED_SUBNETS);
         }
         if let Some(volumes) = left_volumes {
-            list(volumes, LEFT_VOLUMES);
+            trim_list(volumes, MAX_ORPHANED_VOLUMES);
         }
     }
 }
 
-impl Trim for LeftVolume {
+impl Trim for OrphanedVolume {
     fn trim(&mut self) {
         let Self { volume_id: _, name, host_id: _ } = self;
-        line(name, NAME);
+        sanitize_line(name, MAX_NAME_CHARS);
     }
 }
 
 impl Trim for SectionResult {
     fn trim(&mut self) {
         let Self { ok: _, hash, error } = self;
-        line(hash, WORD);
-        maybe(error, TEXT);
+        sanitize_line(hash, MAX_SHORT_TEXT_CHARS);
+        sanitize_optional(error, MAX_TEXT_CHARS);
     }
 }
 
 impl Trim for ItemResult {
     fn trim(&mut self) {
         let Self { section: _, id, name, state: _, error, attempts: _, retry_in_ms: _ } = self;
-        line(id, WORD);
-        line(name, NAME);
-        maybe(error, TEXT);
+        sanitize_line(id, MAX_SHORT_TEXT_CHARS);
+        sanitize_line(name, MAX_NAME_CHARS);
+        sanitize_optional(error, MAX_TEXT_CHARS);
     }
 }
 
 impl Trim for ReplicaStatus {
     fn trim(&mut self) {
         let Self { replicas } = self;
-        list(replicas, MAX_REPLICAS);
+        trim_list(replicas, MAX_REPLICAS);
     }
 }
 
@@ -103,22 +104,22 @@ impl Trim for ReplicaReport {
             anonymous_volumes,
             warning,
         } = self;
-        maybe(warning, TEXT);
+        sanitize_optional(warning, MAX_TEXT_CHARS);
         // These go back to hosts in desired states, so malformed ones are dropped instead of cut.
         resolved_image.take_if(|it| !it.digest.strip_prefix("sha256:").is_some_and(is_sha256));
         let valid = |(target, name): &(String, String)| {
-            target.len() <= NAME && !target.contains(char::is_control) && is_sha256(name)
+            target.len() <= MAX_NAME_CHARS && !target.contains(char::is_control) && is_sha256(name)
         };
         *anonymous_volumes =
-            std::mem::take(anonymous_volumes).into_iter().filter(valid).take(PARTS).collect();
-        line(spec_hash, WORD);
-        maybe(container_id, WORD);
-        maybe(started_at, WORD);
-        maybe(image_digest, NAME);
-        maybe(last_error, TEXT);
-        maybe(held_reason, TEXT);
-        shorten(other_ips, PARTS);
-        shorten(last_log_lines, LAST_LINES);
-        last_log_lines.iter_mut().for_each(|text| line(text, TEXT));
+            std::mem::take(anonymous_volumes).into_iter().filter(valid).take(MAX_FACT_ITEMS).collect();
+        sanitize_line(spec_hash, MAX_SHORT_TEXT_CHARS);
+        sanitize_optional(container_id, MAX_SHORT_TEXT_CHARS);
+        sanitize_optional(started_at, MAX_SHORT_TEXT_CHARS);
+        sanitize_optional(image_digest, MAX_NAME_CHARS);
+        sanitize_optional(last_error, MAX_TEXT_CHARS);
+        sanitize_optional(held_reason, MAX_TEXT_CHARS);
+        truncate_list(other_ips, MAX_FACT_ITEMS);
+        truncate_list(last_log_lines, MAX_LAST_LINES);
+        last_log_lines.iter_mut().for_each(|text| sanitize_line(text, MAX_TEXT_CHARS));
     }
 }

@@ -1,8 +1,8 @@
-//! Who is let in when more than one says to be the host (CONNECT-7, R11 to R14).
+//! Admission when several machines claim to be the same host (CONNECT-7, R11 to R14).
 
 use std::time::Duration;
 
-use host_proto::agent::{Away, Event};
+use host_proto::agent::{Event, OfflineCause};
 use host_proto::message::CloseCode;
 use host_proto::server::{Alert, Output};
 
@@ -12,7 +12,7 @@ use crate::world::World;
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn is_duplicate(world: &World, agent: usize) -> bool {
-    let duplicate = |event: &Event| matches!(event, Event::Offline { away: Away::Duplicate, retry_in, .. } if *retry_in >= Some(5 * MINUTE));
+    let duplicate = |event: &Event| matches!(event, Event::Offline { cause: OfflineCause::Duplicate, retry_in, .. } if *retry_in >= Some(5 * MINUTE));
     world.hosts[agent].events.iter().any(duplicate)
 }
 
@@ -24,8 +24,8 @@ fn close_codes(world: &World) -> Vec<CloseCode> {
     world.control.outputs.iter().filter_map(code).collect()
 }
 
-/// A second machine with the first one's disk.
-fn clone(world: &mut World, boot_id: &str, machine_id: &str) {
+/// Starts a second machine from a copy of the first one's disk.
+fn start_clone(world: &mut World, boot_id: &str, machine_id: &str) {
     let mut copy = Host::from_disk(world.hosts[0].disk.clone(), boot_id, 99);
     copy.machine_id = machine_id.to_owned();
     world.hosts.push(copy);
@@ -35,7 +35,7 @@ fn clone(world: &mut World, boot_id: &str, machine_id: &str) {
 #[test]
 fn connect_7_another_machine_with_the_same_token_is_refused_and_the_first_stays() {
     let mut world = World::connected();
-    clone(&mut world, "boot-2", "machine-2");
+    start_clone(&mut world, "boot-2", "machine-2");
     world.run_for(MINUTE);
     assert!(is_duplicate(&world, 1));
     assert!(world.hosts[0].session.is_online() && world.control.is_online());
@@ -45,30 +45,30 @@ fn connect_7_another_machine_with_the_same_token_is_refused_and_the_first_stays(
 }
 
 #[test]
-fn connect_7_another_machine_is_refused_also_while_the_first_is_away() {
+fn connect_7_rejects_another_machine_while_the_first_is_offline() {
     let mut world = World::connected();
     world.unreachable = true;
-    world.break_off(0);
+    world.reset_connection(0);
     world.unreachable = false;
-    clone(&mut world, "boot-2", "machine-2");
+    start_clone(&mut world, "boot-2", "machine-2");
     world.run_for(Duration::from_millis(500));
     assert!(is_duplicate(&world, 1));
 }
 
 #[test]
-fn connect_7_a_full_copy_is_refused_while_the_first_answers() {
+fn connect_7_rejects_a_clone_while_the_original_responds() {
     let mut world = World::connected();
-    clone(&mut world, "boot-2", "machine-1");
+    start_clone(&mut world, "boot-2", "machine-1");
     world.run_for(MINUTE);
     assert!(is_duplicate(&world, 1));
     assert!(world.hosts[0].session.is_online());
-    assert!(matches!(world.control.alerts[..], [Alert::Copy { .. }]), "{:?}", world.control.alerts);
+    assert!(matches!(world.control.alerts[..], [Alert::CloneDetected { .. }]), "{:?}", world.control.alerts);
 }
 
 #[test]
-fn connect_7_the_same_machine_replaces_its_own_half_open_connection_at_once() {
+fn connect_7_reconnect_replaces_half_open_connection_immediately() {
     let mut world = World::connected();
-    world.fall_silent(0);
+    world.blackhole(0);
     world.restart_host(0, true);
     assert!(world.run_until(Duration::from_secs(1), |world| world.hosts[0].session.is_fresh()));
     assert_eq!(close_codes(&world), [CloseCode::Replaced]);
@@ -76,9 +76,9 @@ fn connect_7_the_same_machine_replaces_its_own_half_open_connection_at_once() {
 }
 
 #[test]
-fn a_rebooted_machine_is_let_in_once_its_old_connection_is_found_dead() {
+fn admits_rebooted_machine_after_probe_times_out() {
     let mut world = World::connected();
-    world.fall_silent(0);
+    world.blackhole(0);
     world.host().boot_id = "boot-2".to_owned();
     world.restart_host(0, true);
     assert!(!world.run_until(Duration::from_millis(4_900), |world| world.hosts[0].session.is_online()));
@@ -88,11 +88,11 @@ fn a_rebooted_machine_is_let_in_once_its_old_connection_is_found_dead() {
 }
 
 #[test]
-fn a_machine_whose_disk_is_an_older_one_is_let_in_and_reported() {
+fn admits_rolled_back_disk_with_an_alert() {
     let mut world = World::connected();
     let snapshot = world.hosts[0].disk.clone();
     for _ in 0..3 {
-        world.break_off(0);
+        world.reset_connection(0);
         world.settle();
     }
     world.hosts[0].disk.secret = snapshot.secret;
@@ -114,20 +114,20 @@ fn a_full_disk_does_not_lock_a_host_out() {
 }
 
 #[test]
-fn two_copies_that_take_turns_are_frozen_out() {
+fn locks_out_alternating_clones() {
     let mut world = World::connected();
-    clone(&mut world, "boot-2", "machine-1");
+    start_clone(&mut world, "boot-2", "machine-1");
     world.run_for(Duration::from_secs(1));
     for turn in 0..6 {
-        // The one that is connected goes away for a moment, and the other one comes.
-        let (gone, other) = if turn % 2 == 0 { (0, 1) } else { (1, 0) };
-        world.break_off(gone);
+        // The connected machine drops briefly and the other one connects.
+        let (connected, other) = if turn % 2 == 0 { (0, 1) } else { (1, 0) };
+        world.reset_connection(connected);
         world.restart_host(other, false);
         world.run_for(Duration::from_secs(20));
     }
     assert!(world.control.alerts.iter().any(|alert| matches!(alert, Alert::Flapping { .. })));
-    let frozen = |event: &Event| matches!(event, Event::Offline { away: Away::Duplicate, retry_in, .. } if *retry_in >= Some(14 * MINUTE));
-    assert!(world.hosts.iter().any(|host| host.events.iter().any(frozen)));
+    let locked_out = |event: &Event| matches!(event, Event::Offline { cause: OfflineCause::Duplicate, retry_in, .. } if *retry_in >= Some(14 * MINUTE));
+    assert!(world.hosts.iter().any(|host| host.events.iter().any(locked_out)));
 }
 
 #[test]

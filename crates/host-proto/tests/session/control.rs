@@ -1,5 +1,5 @@
-//! A control plane for one host, whose driver keeps the contract of the server's session to the letter: what must be
-//! durable is in [`Store`] before the session goes on.
+//! A simulated control plane for one host. It follows the server session's contract strictly: durable data is written
+//! to `Store` before the session continues.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -7,66 +7,66 @@ use std::time::Duration;
 use host_proto::desired::DesiredState;
 use host_proto::message::{Hello, ToServer};
 use host_proto::server::{
-    Admission, Alert, Input, Known, Newcomer, Output, Plan, Ratchet, Session, Settings, Verdict, Welcome,
+    Admission, Alert, Claimant, EnrolledIdentity, Input, Output, Plan, Ratchet, Session, SessionParams,
+    Settings, Verdict,
 };
-use host_proto::{Mark, Moment, Secret};
+use host_proto::{Moment, Secret, StateVersion};
 
-use crate::world::Wire;
+use crate::world::WireFrame;
 
-/// What survives a restart.
+/// State that survives a restart.
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
-    pub(crate) mark: Mark,
+    pub(crate) version: StateVersion,
     pub(crate) ratchet: Ratchet,
-    /// Tokens that work, each until a moment.
+    /// Valid tokens, each with its expiry.
     pub(crate) tokens: BTreeMap<String, Option<Moment>>,
     pub(crate) token: String,
     pub(crate) pending: Option<String>,
-    pub(crate) token_since: Moment,
+    pub(crate) token_issued_at: Moment,
 }
 
 struct Connection {
     session: Session,
-    newcomer: Option<Newcomer>,
+    claimant: Option<Claimant>,
     token: String,
-    /// Whom the answer of its probe is for.
+    /// The connection that awaits this one's probe result.
     probed_for: Option<u32>,
 }
 
 pub(crate) struct Control {
     pub(crate) store: Store,
-    pub(crate) wanted: u32,
+    pub(crate) desired: u32,
     pub(crate) alerts: Vec<Alert>,
     pub(crate) outputs: Vec<Output>,
     pub(crate) settings: Settings,
     pub(crate) messages: usize,
-    /// A test gives a state that cannot be sent.
+    /// Set by tests that supply a state that cannot be sent.
     pub(crate) expects_refusal: bool,
-    /// The socket takes what is sent and never says so.
+    /// Simulates a blocked socket: writes are never confirmed.
     pub(crate) holds_writes: bool,
-    /// The state is the same but for its number.
     connections: BTreeMap<u32, Connection>,
     admission: Admission,
-    /// The admitted one.
+    /// The admitted connection.
     current: Option<u32>,
-    wires: VecDeque<(u32, Wire)>,
-    made: u64,
+    outgoing: VecDeque<(u32, WireFrame)>,
+    id_counter: u64,
 }
 
 impl Control {
     pub(crate) fn new() -> Self {
         let token = "token-1".to_owned();
         let store = Store {
-            mark: Mark::new("epoch-1", 0),
+            version: StateVersion::new("epoch-1", 0),
             ratchet: Ratchet::default(),
             tokens: BTreeMap::from([(token.clone(), None)]),
             token,
             pending: None,
-            token_since: Moment(10_000_000_000),
+            token_issued_at: Moment(10_000_000_000),
         };
         Self {
             store,
-            wanted: 1,
+            desired: 1,
             alerts: Vec::new(),
             outputs: Vec::new(),
             settings: Settings { features: vec!["logs".to_owned()], ..Settings::default() },
@@ -76,8 +76,8 @@ impl Control {
             connections: BTreeMap::new(),
             admission: Admission::default(),
             current: None,
-            wires: VecDeque::new(),
-            made: 1,
+            outgoing: VecDeque::new(),
+            id_counter: 1,
         }
     }
 
@@ -85,16 +85,16 @@ impl Control {
         self.connections.clear();
         self.admission = Admission::default();
         self.current = None;
-        self.wires.clear();
+        self.outgoing.clear();
     }
 
-    /// What the host should run is another.
+    /// Changes the desired state.
     pub(crate) fn change(&mut self, now: Moment) {
-        self.wanted += 1;
-        self.tell(now);
+        self.desired += 1;
+        self.notify_changed(now);
     }
 
-    pub(crate) fn tell(&mut self, now: Moment) {
+    pub(crate) fn notify_changed(&mut self, now: Moment) {
         self.with_current(now, Input::Changed);
     }
 
@@ -108,32 +108,32 @@ impl Control {
         self.current.is_some()
     }
 
-    pub(crate) fn knows(&self, now: Moment, token: &str) -> bool {
+    pub(crate) fn accepts_token(&self, now: Moment, token: &str) -> bool {
         self.store.tokens.get(token).is_some_and(|until| until.is_none_or(|until| now < until))
     }
 
     pub(crate) fn upgraded(&mut self, now: Moment, pipe: u32, token: &str) {
         let session = Session::new(now, self.settings.clone());
-        let connection = Connection { session, newcomer: None, token: token.to_owned(), probed_for: None };
+        let connection = Connection { session, claimant: None, token: token.to_owned(), probed_for: None };
         self.connections.insert(pipe, connection);
     }
 
-    pub(crate) fn arrived(&mut self, now: Moment, pipe: u32, wire: Wire) {
+    pub(crate) fn receive(&mut self, now: Moment, pipe: u32, wire: WireFrame) {
         let Some(connection) = self.connections.get_mut(&pipe) else { return };
         match wire {
-            Wire::Text(text) => connection.session.handle(now, Input::Text(text)),
-            _ => connection.session.handle(now, Input::Heard),
+            WireFrame::Text(text) => connection.session.handle(now, Input::Text(text)),
+            _ => connection.session.handle(now, Input::Activity),
         }
     }
 
-    pub(crate) fn lost(&mut self, now: Moment, pipe: u32) {
+    pub(crate) fn disconnect(&mut self, now: Moment, pipe: u32) {
         let Some(connection) = self.connections.remove(&pipe) else { return };
         if self.current == Some(pipe) {
             self.current = None;
             self.admission.disconnected();
         }
-        if let Some(newcomer) = connection.probed_for {
-            self.probed(now, newcomer, false);
+        if let Some(claimant) = connection.probed_for {
+            self.probed(now, claimant, false);
         }
     }
 
@@ -151,12 +151,12 @@ impl Control {
         }
     }
 
-    pub(crate) fn drain(&mut self, now: Moment) -> Vec<(u32, Wire)> {
-        // What one session says can be an input of another.
+    pub(crate) fn drain(&mut self, now: Moment) -> Vec<(u32, WireFrame)> {
+        // One session's output can be another's input.
         while let Some((pipe, output)) = self.next_output() {
-            self.carry_out(now, pipe, output);
+            self.handle_output(now, pipe, output);
         }
-        self.wires.drain(..).collect()
+        self.outgoing.drain(..).collect()
     }
 
     fn next_output(&mut self) -> Option<(u32, Output)> {
@@ -164,38 +164,38 @@ impl Control {
         connections.find_map(|(pipe, connection)| Some((*pipe, connection.session.poll_output()?)))
     }
 
-    fn carry_out(&mut self, now: Moment, pipe: u32, output: Output) {
+    fn handle_output(&mut self, now: Moment, pipe: u32, output: Output) {
         match &output {
             Output::Send(text) => {
-                self.wires.push_back((pipe, Wire::Text(text.clone())));
+                self.outgoing.push_back((pipe, WireFrame::Text(text.clone())));
                 if !self.holds_writes {
                     self.input(now, pipe, Input::Sent);
                 }
                 return;
             }
-            Output::Ping => return self.wires.push_back((pipe, Wire::Ping)),
+            Output::Ping => return self.outgoing.push_back((pipe, WireFrame::Ping)),
             Output::Close { code, .. } => {
-                self.wires.push_back((pipe, Wire::Close(*code)));
-                self.lost(now, pipe);
+                self.outgoing.push_back((pipe, WireFrame::Close(*code)));
+                self.disconnect(now, pipe);
             }
-            Output::Hello(hello) => self.hello(now, pipe, hello),
+            Output::Hello(hello) => self.handle_hello(now, pipe, hello),
             Output::Plan(plan) => self.plan(now, pipe, *plan),
             Output::StoreIsBehind { .. } => {
-                self.made += 1;
-                self.store.mark = Mark::new(format!("epoch-{}", self.made), 0);
+                self.id_counter += 1;
+                self.store.version = StateVersion::new(format!("epoch-{}", self.id_counter), 0);
             }
             Output::RotateToken => {
-                self.made += 1;
-                let token = format!("token-{}", self.made);
+                self.id_counter += 1;
+                let token = format!("token-{}", self.id_counter);
                 self.store.tokens.insert(token.clone(), None);
                 self.store.pending = Some(token.clone());
                 self.input(now, pipe, Input::Rotate(Secret::new(token)));
             }
             Output::TokenRotated => self.confirm(now),
             Output::Probed { alive } => {
-                let newcomer = self.connections.get_mut(&pipe).and_then(|old| old.probed_for.take());
-                if let Some(newcomer) = newcomer {
-                    self.probed(now, newcomer, *alive);
+                let claimant = self.connections.get_mut(&pipe).and_then(|old| old.probed_for.take());
+                if let Some(claimant) = claimant {
+                    self.probed(now, claimant, *alive);
                 }
             }
             Output::NotSent { reason } => assert!(self.expects_refusal, "{reason}"),
@@ -208,7 +208,7 @@ impl Control {
         self.outputs.push(output);
     }
 
-    /// The host has the new token: the old ones work for ten more minutes.
+    /// Confirms the new token. The old ones stay valid for ten more minutes.
     fn confirm(&mut self, now: Moment) {
         let Some(pending) = self.store.pending.take() else { return };
         for (token, until) in &mut self.store.tokens {
@@ -217,7 +217,7 @@ impl Control {
             }
         }
         self.store.token = pending;
-        self.store.token_since = now;
+        self.store.token_issued_at = now;
     }
 
     fn input(&mut self, now: Moment, pipe: u32, input: Input) {
@@ -226,27 +226,27 @@ impl Control {
         }
     }
 
-    fn hello(&mut self, now: Moment, pipe: u32, hello: &Hello) {
-        let known = Known {
+    fn handle_hello(&mut self, now: Moment, pipe: u32, hello: &Hello) {
+        let enrolled = EnrolledIdentity {
             machine_id: "machine-1".to_owned(),
             instance_id: "instance-1".to_owned(),
             wg_public_key: "key-1".to_owned(),
         };
-        let newcomer = Newcomer { identity: hello.identity.clone(), address: format!("pipe {pipe}") };
-        let verdict = self.admission.decide(now, &known, &self.store.ratchet, &newcomer);
+        let claimant = Claimant { identity: hello.identity.clone(), address: format!("pipe {pipe}") };
+        let verdict = self.admission.decide(now, &enrolled, &self.store.ratchet, &claimant);
         if let Some(connection) = self.connections.get_mut(&pipe) {
-            connection.newcomer = Some(newcomer);
+            connection.claimant = Some(claimant);
         }
-        self.follow(now, pipe, verdict);
+        self.apply_verdict(now, pipe, verdict);
     }
 
     fn probed(&mut self, now: Moment, pipe: u32, alive: bool) {
-        let Some(newcomer) = self.connections.get(&pipe).and_then(|new| new.newcomer.clone()) else { return };
-        let verdict = self.admission.probed(now, alive, &self.store.ratchet, &newcomer);
-        self.follow(now, pipe, verdict);
+        let Some(claimant) = self.connections.get(&pipe).and_then(|new| new.claimant.clone()) else { return };
+        let verdict = self.admission.probed(now, alive, &self.store.ratchet, &claimant);
+        self.apply_verdict(now, pipe, verdict);
     }
 
-    fn follow(&mut self, now: Moment, pipe: u32, verdict: Verdict) {
+    fn apply_verdict(&mut self, now: Moment, pipe: u32, verdict: Verdict) {
         match verdict {
             Verdict::Admit { alert } => {
                 self.alerts.extend(alert);
@@ -270,48 +270,49 @@ impl Control {
             self.input(now, old, Input::Replaced);
         }
         let Some(connection) = self.connections.get(&pipe) else { return };
-        let shown = connection.newcomer.as_ref().and_then(|new| new.identity.session_secret_prev.clone());
-        // A host that shows the token of a rotation that was never confirmed has it on its disk.
+        let presented = connection.claimant.as_ref().and_then(|new| new.identity.session_secret_prev.clone());
+        // Presenting the token of an unconfirmed rotation proves that the host persisted it.
         if self.store.pending.as_ref() == Some(&connection.token) {
             self.confirm(now);
         }
-        self.made += 1;
-        let secret = Secret::new(format!("secret-{}", self.made));
-        self.store.ratchet = self.store.ratchet.advance(shown.as_ref(), &secret);
-        let welcome = Welcome {
+        self.id_counter += 1;
+        let secret = Secret::new(format!("secret-{}", self.id_counter));
+        self.store.ratchet = self.store.ratchet.advance(presented.as_ref(), &secret);
+        let params = SessionParams {
             session_id: format!("ses_{pipe}").parse().expect("an id"),
             session_secret: secret,
             time_at: "2026-01-01T00:00:00Z".to_owned(),
             notice: None,
             reconnect_spread: Duration::ZERO,
-            stored: self.store.mark.clone(),
-            token_age: now.since(self.store.token_since),
+            stored: self.store.version.clone(),
+            token_age: now.since(self.store.token_issued_at),
         };
-        self.input(now, pipe, Input::Admit(welcome));
+        self.input(now, pipe, Input::Admit(params));
     }
 
     fn plan(&mut self, now: Moment, pipe: u32, plan: Plan) {
-        let mut state = DesiredState::empty(self.store.mark.epoch.clone(), 0);
-        state.gc.keep_releases = self.wanted;
-        let news = self.connections.get(&pipe).is_some_and(|connection| connection.session.is_news(&state));
-        if !news {
+        let mut state = DesiredState::empty(self.store.version.epoch.clone(), 0);
+        state.gc.keep_releases = self.desired;
+        let changed =
+            self.connections.get(&pipe).is_some_and(|connection| connection.session.would_send(&state));
+        if !changed {
             return self.input(now, pipe, Input::NoState);
         }
-        state.generation = plan.above.max(self.store.mark.generation) + 1;
-        self.store.mark.generation = state.generation;
+        state.generation = plan.above.max(self.store.version.generation) + 1;
+        self.store.version.generation = state.generation;
         self.input(now, pipe, Input::Desired(Box::new(state)));
     }
 }
 
-/// For tests that drive a server's session alone.
-pub(crate) fn welcome() -> Welcome {
-    Welcome {
+/// Session parameters for tests that drive a server session directly.
+pub(crate) fn session_params() -> SessionParams {
+    SessionParams {
         session_id: "ses_1".parse().expect("an id"),
         session_secret: Secret::new("secret"),
         time_at: "2026-01-01T00:00:00Z".to_owned(),
         notice: None,
         reconnect_spread: Duration::ZERO,
-        stored: Mark::new("epoch-1", 0),
+        stored: StateVersion::new("epoch-1", 0),
         token_age: Duration::ZERO,
     }
 }

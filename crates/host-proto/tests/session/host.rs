@@ -1,6 +1,6 @@
-//! A host whose driver keeps the contract of the agent's session to the letter, and checks what comes out of it.
+//! A simulated host that follows the agent session's contract strictly and checks its outputs.
 
-use host_proto::agent::{Event, Failure, Input, Output, Position, Session, Settings, WhichToken};
+use host_proto::agent::{Event, Failure, Input, Output, Position, Session, Settings, TokenChoice};
 use host_proto::desired::DesiredState;
 use host_proto::frame::Frame;
 use host_proto::message::{
@@ -9,9 +9,9 @@ use host_proto::message::{
 use host_proto::report::Outcome;
 use host_proto::{Moment, Secret};
 
-use crate::world::Wire;
+use crate::world::WireFrame;
 
-/// What survives a restart.
+/// State that survives a restart.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Disk {
     pub(crate) token: String,
@@ -21,10 +21,10 @@ pub(crate) struct Disk {
     pub(crate) full: bool,
 }
 
-/// What the network is asked to do.
-pub(crate) enum Wish {
+/// An action for the simulated network.
+pub(crate) enum NetworkAction {
     Connect(String),
-    Send(Wire),
+    Send(WireFrame),
     Abort,
 }
 
@@ -35,12 +35,12 @@ pub(crate) struct Host {
     pub(crate) boot_id: String,
     pub(crate) machine_id: String,
     pub(crate) events: Vec<Event>,
-    /// Every state that was applied: epoch, generation, what it asked for, and whether it was only adopted.
+    /// Every applied state: epoch, generation, content marker and `adopt` flag.
     pub(crate) applied: Vec<(String, u64, u32, bool)>,
     pub(crate) requests: usize,
-    /// Whether the task that reconciles answers.
-    pub(crate) works: bool,
-    shown: WhichToken,
+    /// Whether the reconcile task responds.
+    pub(crate) responsive: bool,
+    presented_token: TokenChoice,
     seed: u64,
 }
 
@@ -64,8 +64,8 @@ impl Host {
             events: Vec::new(),
             applied: Vec::new(),
             requests: 0,
-            works: true,
-            shown: WhichToken::Current,
+            responsive: true,
+            presented_token: TokenChoice::Current,
             seed,
         }
     }
@@ -75,7 +75,9 @@ impl Host {
         let applied = std::mem::take(&mut self.applied);
         let (machine_id, events) = (self.machine_id.clone(), std::mem::take(&mut self.events));
         *self = Self::from_disk(self.disk.clone(), &self.boot_id.clone(), self.seed);
-        (self.machine_id, self.events, self.applied) = (machine_id, events, applied);
+        self.machine_id = machine_id;
+        self.events = events;
+        self.applied = applied;
     }
 
     pub(crate) fn start(&mut self, now: Moment) {
@@ -90,10 +92,10 @@ impl Host {
         self.session.handle(now, Input::Failed(failure));
     }
 
-    pub(crate) fn arrived(&mut self, now: Moment, wire: Wire) {
+    pub(crate) fn receive(&mut self, now: Moment, wire: WireFrame) {
         match wire {
-            Wire::Text(text) => self.session.handle(now, Input::Text(text)),
-            _ => self.session.handle(now, Input::Heard),
+            WireFrame::Text(text) => self.session.handle(now, Input::Text(text)),
+            _ => self.session.handle(now, Input::Activity),
         }
     }
 
@@ -109,38 +111,38 @@ impl Host {
         }
     }
 
-    /// Whether the newest state that was applied asks for this.
-    pub(crate) fn runs(&self, wanted: u32) -> bool {
-        self.applied.last().is_some_and(|(_, _, what, adopt)| *what == wanted && !adopt)
+    /// Whether the last applied state has this content marker and was not an adoption.
+    pub(crate) fn runs(&self, desired: u32) -> bool {
+        self.applied.last().is_some_and(|(_, _, marker, adopt)| *marker == desired && !adopt)
     }
 
     pub(crate) fn generations(&self) -> Vec<u64> {
         self.applied.iter().map(|(_, generation, ..)| *generation).collect()
     }
 
-    pub(crate) fn drain(&mut self, now: Moment) -> Vec<Wish> {
-        let mut wishes = Vec::new();
+    pub(crate) fn drain(&mut self, now: Moment) -> Vec<NetworkAction> {
+        let mut actions = Vec::new();
         while let Some(output) = self.session.poll_output() {
             match output {
                 Output::Connect(which) => {
-                    self.shown = which;
+                    self.presented_token = which;
                     let token = match which {
-                        WhichToken::Current => self.disk.token.clone(),
-                        WhichToken::Previous => self.disk.previous.clone().expect("there is one"),
+                        TokenChoice::Current => self.disk.token.clone(),
+                        TokenChoice::Previous => self.disk.previous.clone().expect("there is one"),
                     };
-                    wishes.push(Wish::Connect(token));
+                    actions.push(NetworkAction::Connect(token));
                 }
                 Output::Hello => {
                     let hello = Box::new(self.hello());
                     self.session.handle(now, Input::Hello(hello));
                 }
                 Output::Send(text) => {
-                    wishes.push(Wish::Send(Wire::Text(text)));
+                    actions.push(NetworkAction::Send(WireFrame::Text(text)));
                     self.session.handle(now, Input::Sent);
                 }
-                Output::Ping => wishes.push(Wish::Send(Wire::Ping)),
-                Output::Close { code, .. } => wishes.push(Wish::Send(Wire::Close(code))),
-                Output::Abort => wishes.push(Wish::Abort),
+                Output::Ping => actions.push(NetworkAction::Send(WireFrame::Ping)),
+                Output::Close { code, .. } => actions.push(NetworkAction::Send(WireFrame::Close(code))),
+                Output::Abort => actions.push(NetworkAction::Abort),
                 Output::PersistSecret(secret) => {
                     if !self.disk.full {
                         self.disk.secret = Some(secret);
@@ -148,7 +150,7 @@ impl Host {
                 }
                 Output::PersistToken(token) => self.persist_token(now, &token),
                 Output::Apply { state, adopt } => self.apply(now, &state, adopt),
-                Output::Probe(ping) if self.works => {
+                Output::Probe(ping) if self.responsive => {
                     let pong = Pong { seq: ping.seq, t_us: ping.t_us, reconcile_lag_ms: Some(0) };
                     self.session.handle(now, Input::Alive(pong));
                 }
@@ -157,7 +159,7 @@ impl Host {
                 Output::Event(event) => self.events.push(event),
             }
         }
-        wishes
+        actions
     }
 
     fn persist_token(&mut self, now: Moment, token: &Secret) {
@@ -165,7 +167,7 @@ impl Host {
             let result = Err("no space left on device".to_owned());
             return self.session.handle(now, Input::TokenPersisted(result));
         }
-        if self.shown == WhichToken::Current {
+        if self.presented_token == TokenChoice::Current {
             self.disk.previous = Some(self.disk.token.clone());
         }
         self.disk.token = token.expose().to_owned();
@@ -179,8 +181,8 @@ impl Host {
             assert!(*epoch == state.epoch || adopt, "the first state of an epoch is to adopt");
         }
         self.disk.position = self.session.position().cloned();
-        let what = state.gc.keep_releases;
-        self.applied.push((state.epoch.clone(), state.generation, what, adopt));
+        let marker = state.gc.keep_releases;
+        self.applied.push((state.epoch.clone(), state.generation, marker, adopt));
         let done = StateApplied {
             epoch: state.epoch.clone(),
             generation: state.generation,
@@ -196,13 +198,13 @@ impl Host {
             inventory: None,
             duration_ms: 1,
         };
-        let frame = Frame::plain(ToServer::StateApplied(Box::new(done)));
+        let frame = Frame::notification(ToServer::StateApplied(Box::new(done)));
         self.session.handle(now, Input::Send(Box::new(frame)));
     }
 
-    /// A hello as it travels.
-    pub(crate) fn greeting(&self) -> String {
-        Frame::plain(ToServer::Hello(Box::new(self.hello()))).encode().expect("it can be written")
+    /// Returns the encoded `hello` frame.
+    pub(crate) fn encoded_hello(&self) -> String {
+        Frame::notification(ToServer::Hello(Box::new(self.hello()))).encode().expect("it can be written")
     }
 
     fn hello(&self) -> Hello {

@@ -1,5 +1,5 @@
-//! Both machines against each other on a virtual clock, over connections that break, fall silent and come back.
-//! `world.rs` is the world that they live in, `control.rs` and `host.rs` are the careful drivers of the two sides.
+//! Runs the agent and server state machines against each other on a virtual clock, over unreliable connections.
+//! `world.rs` simulates the network; `control.rs` and `host.rs` drive the two sides.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,4 @@
-//! What goes out first, what may be dropped, and what is too long (R24, REQ-11).
+//! Send queue priorities, drop accounting and size limits (R24, REQ-11).
 
 use std::time::Duration;
 
@@ -24,15 +24,15 @@ fn batch(seq: u64, lines: usize) -> Input {
     };
     let subscription_id = "sub_1".parse().unwrap();
     let batch = LogLines { subscription_id, seq, lines: vec![line; lines], dropped: 0 };
-    Input::Send(Box::new(Frame::plain(ToServer::LogLines(batch))))
+    Input::Send(Box::new(Frame::notification(ToServer::LogLines(batch))))
 }
 
 fn metrics(seq: u64) -> Input {
     let metrics = Metrics { seq, ..Metrics::default() };
-    Input::Send(Box::new(Frame::plain(ToServer::Metrics(Box::new(metrics)))))
+    Input::Send(Box::new(Frame::notification(ToServer::Metrics(Box::new(metrics)))))
 }
 
-/// The next text that goes out, once the one before is out.
+/// Completes the current write and returns the next message.
 fn next(world: &mut World) -> Option<ToServer> {
     let now = world.now;
     let session = &mut world.hosts[0].session;
@@ -47,12 +47,12 @@ fn next(world: &mut World) -> Option<ToServer> {
 }
 
 #[test]
-fn what_is_urgent_overtakes_lines_and_metrics_and_what_is_dropped_is_counted() {
+fn control_messages_overtake_logs_and_metrics_and_drops_are_counted() {
     let mut world = World::connected();
     world.run_for(SECOND);
     let now = world.now;
     let session = &mut world.hosts[0].session;
-    // The socket takes the first one and then nothing for a while.
+    // The socket accepts the first message and then blocks.
     session.handle(now, batch(1, 1));
     assert!(matches!(session.poll_output(), Some(Output::Send(_))));
     for seq in 2..=200 {
@@ -61,7 +61,7 @@ fn what_is_urgent_overtakes_lines_and_metrics_and_what_is_dropped_is_counted() {
     for seq in 1..=5 {
         session.handle(now, metrics(seq));
     }
-    session.handle(now, Input::Send(Box::new(Frame::plain(ToServer::Ping(Ping::default())))));
+    session.handle(now, Input::Send(Box::new(Frame::notification(ToServer::Ping(Ping::default())))));
     assert_eq!(session.poll_output(), None);
     assert!(matches!(next(&mut world), Some(ToServer::Ping(_))));
     let (mut lines, mut dropped) = (0, 0);
@@ -80,10 +80,10 @@ fn what_is_urgent_overtakes_lines_and_metrics_and_what_is_dropped_is_counted() {
 }
 
 #[test]
-fn the_newest_state_takes_the_place_of_one_that_still_waits() {
+fn newest_state_replaces_a_queued_one() {
     let start = Moment(0);
     let mut session = server::Session::new(start, server::Settings::default());
-    let hello = World::new().hosts[0].greeting();
+    let hello = World::new().hosts[0].encoded_hello();
     session.handle(start, server::Input::Text(hello));
     let mut texts = Vec::new();
     let mut drain = |session: &mut server::Session, now: Moment| {
@@ -91,7 +91,7 @@ fn the_newest_state_takes_the_place_of_one_that_still_waits() {
         while let Some(output) = session.poll_output() {
             match output {
                 server::Output::Hello(_) => {
-                    session.handle(now, server::Input::Admit(crate::control::welcome()))
+                    session.handle(now, server::Input::Admit(crate::control::session_params()))
                 }
                 server::Output::Plan(plan) => plans.push(plan),
                 server::Output::Send(text) => texts.push(text),
@@ -100,7 +100,7 @@ fn the_newest_state_takes_the_place_of_one_that_still_waits() {
         }
         plans
     };
-    // hello_ack is on its way and stays there.
+    // The write of `hello_ack` stays in flight.
     let mut plans = drain(&mut session, start);
     for turn in 1..=3u64 {
         let now = start + SECOND * u32::try_from(turn).unwrap();
@@ -121,7 +121,7 @@ fn the_newest_state_takes_the_place_of_one_that_still_waits() {
 }
 
 #[test]
-fn req_11_a_longer_message_closes_the_connection_with_1009_on_both_sides() {
+fn req_11_oversized_message_closes_with_1009_on_both_sides() {
     let long = format!("{{\"type\":\"ping\",\"data\":\"{}\"}}", "x".repeat(MAX_MESSAGE));
     for to_server in [true, false] {
         let mut world = World::connected();
@@ -137,7 +137,7 @@ fn req_11_a_longer_message_closes_the_connection_with_1009_on_both_sides() {
 }
 
 #[test]
-fn req_11_a_state_that_no_message_can_hold_is_not_sent() {
+fn req_11_oversized_state_is_not_sent() {
     let mut world = World::connected();
     let now = world.now;
     world.run_for(SECOND);
@@ -153,7 +153,7 @@ fn req_11_a_state_that_no_message_can_hold_is_not_sent() {
 }
 
 #[test]
-fn a_host_that_does_not_read_is_let_go() {
+fn slow_consumer_is_disconnected() {
     let mut world = World::connected();
     world.run_for(SECOND);
     let query = LogsQuery {
@@ -166,7 +166,7 @@ fn a_host_that_does_not_read_is_let_go() {
         contains: None,
         streams: Vec::new(),
     };
-    let frame = Frame::plain(ToAgent::LogsQuery(query));
+    let frame = Frame::notification(ToAgent::LogsQuery(query));
     world.control.holds_writes = true;
     for _ in 0..2 {
         let now = world.now;

@@ -1,8 +1,8 @@
-//! Desired states: numbers, epochs, pace (STATE, R26, R31, R32).
+//! Desired states: generations, epochs and coalescing (STATE, R26, R31, R32).
 
 use std::time::Duration;
 
-use host_proto::Mark;
+use host_proto::StateVersion;
 use host_proto::agent::Event;
 use host_proto::desired::DesiredState;
 use host_proto::frame::Frame;
@@ -15,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn offer(world: &mut World, epoch: &str, generation: u64) {
     let state = Box::new(DesiredState::empty(epoch, generation));
-    let text = Frame::plain(ToAgent::DesiredState(state)).encode().unwrap();
+    let text = Frame::notification(ToAgent::DesiredState(state)).encode().unwrap();
     world.inject(0, false, &text);
     world.run_for(Duration::from_millis(50));
 }
@@ -25,7 +25,7 @@ fn state_5_a_state_is_fresh_only_until_the_connection_ends() {
     let mut world = World::connected();
     assert!(world.hosts[0].session.is_fresh());
     world.unreachable = true;
-    world.break_off(0);
+    world.reset_connection(0);
     assert!(!world.hosts[0].session.is_fresh());
     world.unreachable = false;
     assert!(world.run_until(60 * SECOND, |world| world.hosts[0].session.is_online()));
@@ -35,17 +35,17 @@ fn state_5_a_state_is_fresh_only_until_the_connection_ends() {
 }
 
 #[test]
-fn state_5_a_restarted_agent_may_stop_nothing_before_it_hears_from_the_server() {
+fn state_5_restarted_agent_is_not_fresh_until_it_receives_a_state() {
     let mut world = World::connected();
     world.unreachable = true;
     world.restart_host(0, true);
     world.run_for(60 * SECOND);
     assert!(!world.hosts[0].session.is_fresh());
-    assert_eq!(world.hosts[0].session.position().unwrap().mark, Mark::new("epoch-1", 2));
+    assert_eq!(world.hosts[0].session.position().unwrap().mark, StateVersion::new("epoch-1", 2));
 }
 
 #[test]
-fn state_6_a_lower_or_equal_generation_is_refused_unless_the_epoch_is_another_one() {
+fn state_6_rejects_stale_generation_within_an_epoch() {
     let mut world = World::connected();
     let applied = world.hosts[0].applied.clone();
     offer(&mut world, "epoch-1", 2);
@@ -59,7 +59,7 @@ fn state_6_a_lower_or_equal_generation_is_refused_unless_the_epoch_is_another_on
 }
 
 #[test]
-fn state_7_the_first_state_of_an_epoch_is_adopted_whatever_it_says_until_the_next() {
+fn state_7_first_state_of_an_epoch_is_always_adopted() {
     let mut world = World::connected();
     offer(&mut world, "epoch-9", 5);
     offer(&mut world, "epoch-9", 6);
@@ -68,7 +68,7 @@ fn state_7_the_first_state_of_an_epoch_is_adopted_whatever_it_says_until_the_nex
 }
 
 #[test]
-fn state_13_numbers_go_on_after_a_restart_of_the_server() {
+fn state_13_generations_continue_after_a_server_restart() {
     let mut world = World::connected();
     world.restart_server();
     let now = world.now;
@@ -94,7 +94,7 @@ fn state_13_a_store_that_was_rolled_back_begins_a_new_epoch_and_adopts() {
     let ratchet = world.control.store.ratchet.clone();
     world.control.store = backup;
     world.control.store.ratchet = ratchet;
-    world.control.wanted = 1;
+    world.control.desired = 1;
     world.restart_server();
     world.settle();
     assert!(world.control.outputs.contains(&Output::StoreIsBehind { applied: 7 }));
@@ -108,7 +108,7 @@ fn state_13_a_store_that_was_rolled_back_begins_a_new_epoch_and_adopts() {
 }
 
 #[test]
-fn changes_are_sent_at_once_and_then_at_most_every_200_milliseconds() {
+fn changes_are_sent_immediately_then_coalesced_for_200_ms() {
     let mut world = World::connected();
     world.run_for(SECOND);
     let before = world.hosts[0].applied.len();
@@ -127,12 +127,12 @@ fn changes_are_sent_at_once_and_then_at_most_every_200_milliseconds() {
 }
 
 #[test]
-fn what_came_to_nothing_holds_the_next_change_up_for_a_moment_only() {
+fn noop_plan_delays_the_next_change_only_briefly() {
     let mut world = World::connected();
     world.run_for(SECOND);
     let before = world.hosts[0].applied.len();
     let now = world.now;
-    world.control.tell(now);
+    world.control.notify_changed(now);
     world.run_for(Duration::from_millis(5));
     let now = world.now;
     world.control.change(now);
@@ -141,13 +141,13 @@ fn what_came_to_nothing_holds_the_next_change_up_for_a_moment_only() {
 }
 
 #[test]
-fn a_state_that_says_nothing_new_is_not_sent_and_not_numbered() {
+fn unchanged_state_is_not_sent_and_uses_no_generation() {
     let mut world = World::connected();
-    let (sent, mark) = (world.hosts[0].applied.len(), world.control.store.mark.clone());
+    let (sent, version) = (world.hosts[0].applied.len(), world.control.store.version.clone());
     for _ in 0..10 {
         let now = world.now;
-        world.control.tell(now);
+        world.control.notify_changed(now);
         world.run_for(SECOND);
     }
-    assert_eq!((world.hosts[0].applied.len(), world.control.store.mark.clone()), (sent, mark));
+    assert_eq!((world.hosts[0].applied.len(), world.control.store.version.clone()), (sent, version));
 }

@@ -1,5 +1,5 @@
-//! A network between agents and one server: frames take ten milliseconds; a connection can break, which both sides
-//! notice, or fall silent, which neither does.
+//! A simulated network between agents and one server. Frames take ten milliseconds. A connection can be reset, which
+//! both sides notice, or blackholed, which neither does.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use crate::host::Host;
 
 const LATENCY: Duration = Duration::from_millis(10);
 
-/// What travels.
+/// A WebSocket frame.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Wire {
+pub(crate) enum WireFrame {
     Text(String),
     Ping,
     Pong,
@@ -24,8 +24,8 @@ pub(crate) enum Wire {
 
 #[derive(Debug)]
 enum Arrival {
-    AtServer(u32, Wire),
-    AtAgent(u32, Wire),
+    AtServer(u32, WireFrame),
+    AtAgent(u32, WireFrame),
 }
 
 #[derive(Debug)]
@@ -39,9 +39,9 @@ pub(crate) struct World {
     pub(crate) control: Control,
     pub(crate) hosts: Vec<Host>,
     pub(crate) pipes: BTreeMap<u32, Pipe>,
-    /// What the server answers to an upgrade instead of 101: status, Retry-After.
+    /// Rejects upgrades with this status and `Retry-After`.
     pub(crate) refuse: Option<(u16, Option<Duration>)>,
-    /// Connections cannot be made at all.
+    /// Whether connection attempts fail.
     pub(crate) unreachable: bool,
     pub(crate) attempts: u32,
     arrivals: BTreeMap<(Moment, u64), Arrival>,
@@ -68,7 +68,7 @@ impl World {
         world
     }
 
-    /// A world whose one host is connected and has applied its first state.
+    /// Returns a simulation whose only host is connected and has applied its first state.
     pub(crate) fn connected() -> Self {
         let mut world = Self::new();
         world.settle();
@@ -84,13 +84,13 @@ impl World {
         self.drain();
     }
 
-    /// Until what is wanted runs on the first host.
+    /// Runs until the first host has applied the desired state.
     pub(crate) fn settle(&mut self) {
-        let wanted = self.control.wanted;
+        let desired = self.control.desired;
         let at = self.now;
         assert!(
             self.run_until(Duration::from_secs(120), |world| {
-                world.hosts[0].session.is_fresh() && world.hosts[0].runs(wanted)
+                world.hosts[0].session.is_fresh() && world.hosts[0].runs(desired)
             }),
             "from {at:?} to {:?}: the host does not get what it should run\n{:#?}",
             self.now,
@@ -102,7 +102,7 @@ impl World {
         self.run_until(time, |_| false);
     }
 
-    /// Runs until something is so; false when the time is over before.
+    /// Runs until `done` holds. Returns `false` on timeout.
     pub(crate) fn run_until(&mut self, time: Duration, done: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + time;
         self.drain();
@@ -140,33 +140,33 @@ impl World {
         self.drain();
     }
 
-    fn at_server(&mut self, pipe: u32, wire: Wire) {
+    fn at_server(&mut self, pipe: u32, wire: WireFrame) {
         match wire {
-            Wire::Close(_) => {
-                self.control.lost(self.now, pipe);
+            WireFrame::Close(_) => {
+                self.control.disconnect(self.now, pipe);
                 self.hang_up(pipe, Failure::Closed { code: Some(1000), reason: String::new() });
             }
             wire => {
-                if wire == Wire::Ping {
-                    self.send(pipe, false, Wire::Pong);
+                if wire == WireFrame::Ping {
+                    self.send(pipe, false, WireFrame::Pong);
                 }
-                self.control.arrived(self.now, pipe, wire);
+                self.control.receive(self.now, pipe, wire);
             }
         }
     }
 
-    fn at_agent(&mut self, pipe: u32, wire: Wire) {
+    fn at_agent(&mut self, pipe: u32, wire: WireFrame) {
         let Some(agent) = self.pipes.get(&pipe).map(|pipe| pipe.agent) else { return };
         match wire {
-            Wire::Close(code) => {
+            WireFrame::Close(code) => {
                 let failure = Failure::Closed { code: Some(code.number()), reason: code.reason().to_owned() };
                 self.hang_up(pipe, failure);
             }
             wire => {
-                if wire == Wire::Ping {
-                    self.send(pipe, true, Wire::Pong);
+                if wire == WireFrame::Ping {
+                    self.send(pipe, true, WireFrame::Pong);
                 }
-                self.hosts[agent].arrived(self.now, wire);
+                self.hosts[agent].receive(self.now, wire);
             }
         }
     }
@@ -177,39 +177,39 @@ impl World {
         }
     }
 
-    /// Carries out what all sessions want, until nobody wants anything.
+    /// Handles the outputs of all sessions until none are left.
     fn drain(&mut self) {
         loop {
-            let mut quiet = true;
+            let mut idle = true;
             for agent in 0..self.hosts.len() {
-                for wish in self.hosts[agent].drain(self.now) {
-                    quiet = false;
-                    self.host_wish(agent, wish);
+                for action in self.hosts[agent].drain(self.now) {
+                    idle = false;
+                    self.handle_host_action(agent, action);
                 }
             }
             for (pipe, wire) in self.control.drain(self.now) {
-                quiet = false;
+                idle = false;
                 self.send(pipe, false, wire);
             }
-            if quiet {
+            if idle {
                 return;
             }
         }
     }
 
-    fn host_wish(&mut self, agent: usize, wish: crate::host::Wish) {
-        use crate::host::Wish;
-        match wish {
-            Wish::Connect(token) => self.connect(agent, &token),
-            Wish::Send(wire) => {
+    fn handle_host_action(&mut self, agent: usize, action: crate::host::NetworkAction) {
+        use crate::host::NetworkAction;
+        match action {
+            NetworkAction::Connect(token) => self.connect(agent, &token),
+            NetworkAction::Send(wire) => {
                 if let Some(pipe) = self.pipe_of(agent) {
                     self.send(pipe, true, wire);
                 }
             }
-            Wish::Abort => {
+            NetworkAction::Abort => {
                 if let Some(pipe) = self.pipe_of(agent) {
                     self.pipes.remove(&pipe);
-                    self.control.lost(self.now, pipe);
+                    self.control.disconnect(self.now, pipe);
                 }
             }
         }
@@ -220,7 +220,8 @@ impl World {
         if self.unreachable {
             return self.hosts[agent].failed(self.now, Failure::Broken("no route".to_owned()));
         }
-        let refused = self.refuse.or_else(|| (!self.control.knows(self.now, token)).then_some((401, None)));
+        let refused =
+            self.refuse.or_else(|| (!self.control.accepts_token(self.now, token)).then_some((401, None)));
         if let Some((code, retry_after)) = refused {
             let failure = Failure::Status { code, retry_after, text: "no".to_owned() };
             return self.hosts[agent].failed(self.now, failure);
@@ -232,7 +233,7 @@ impl World {
         self.hosts[agent].connected(self.now);
     }
 
-    fn send(&mut self, pipe: u32, to_server: bool, wire: Wire) {
+    fn send(&mut self, pipe: u32, to_server: bool, wire: WireFrame) {
         let Some(state) = self.pipes.get(&pipe) else { return };
         if state.silent {
             return;
@@ -246,8 +247,8 @@ impl World {
         self.pipes.iter().rev().find(|(_, pipe)| pipe.agent == agent).map(|(pipe, _)| *pipe)
     }
 
-    /// Nothing comes through any more, and nobody notices.
-    pub(crate) fn fall_silent(&mut self, agent: usize) {
+    /// Silently drops all of the agent's traffic.
+    pub(crate) fn blackhole(&mut self, agent: usize) {
         for pipe in self.pipes.values_mut().filter(|pipe| pipe.agent == agent) {
             pipe.silent = true;
         }
@@ -257,28 +258,28 @@ impl World {
         });
     }
 
-    /// Both sides notice.
-    pub(crate) fn break_off(&mut self, agent: usize) {
+    /// Resets the agent's connections, which both sides notice.
+    pub(crate) fn reset_connection(&mut self, agent: usize) {
         while let Some(pipe) = self.pipe_of(agent) {
-            self.control.lost(self.now, pipe);
+            self.control.disconnect(self.now, pipe);
             self.hang_up(pipe, Failure::Broken("reset".to_owned()));
         }
         self.drain();
     }
 
-    /// The agent dies without a word and starts from its disk; the server does not notice when it is silent.
+    /// Crashes the agent and restarts it from its disk. If `silent`, the server does not notice the disconnect.
     pub(crate) fn restart_host(&mut self, agent: usize, silent: bool) {
         while let Some(pipe) = self.pipe_of(agent) {
             self.pipes.remove(&pipe);
             if !silent {
-                self.control.lost(self.now, pipe);
+                self.control.disconnect(self.now, pipe);
             }
         }
         self.hosts[agent].restart();
         self.start(agent);
     }
 
-    /// The server dies without a word and starts from its store.
+    /// Crashes the server and restarts it from its store.
     pub(crate) fn restart_server(&mut self) {
         self.control.restart();
         let pipes: Vec<u32> = self.pipes.keys().copied().collect();
@@ -288,10 +289,10 @@ impl World {
         self.drain();
     }
 
-    /// Puts a text into a connection, as if one side had said it.
+    /// Injects a text frame into the agent's connection.
     pub(crate) fn inject(&mut self, agent: usize, to_server: bool, text: &str) {
         if let Some(pipe) = self.pipe_of(agent) {
-            self.send(pipe, to_server, Wire::Text(text.to_owned()));
+            self.send(pipe, to_server, WireFrame::Text(text.to_owned()));
         }
     }
 }

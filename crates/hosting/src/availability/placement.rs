@@ -1,19 +1,20 @@
 //! Explains where the replicas of a service are.
 
 use api::availability::{ReplicaPlacement, ServicePlacement};
-use model::hosting::{ProjectWorld, Replica, Service};
+use model::hosting::{ProjectSnapshot, Replica, Service};
 use scheduler::mobility::{Pin, pin};
 use scheduler::{HostView, place};
 
-/// `hosts` are all hosts.
-pub(super) fn explain(world: &ProjectWorld, service: &Service, hosts: &[HostView]) -> ServicePlacement {
-    let placed = world.wanted(service).release.map(|release| place(world, service, release, hosts, &[]));
-    let refusals = placed.into_iter().flat_map(|it| it.refusals).map(|(host, why)| (host, why.to_string()));
+/// Explains a service's placement. `hosts` must contain all hosts.
+pub(super) fn explain(world: &ProjectSnapshot, service: &Service, hosts: &[HostView]) -> ServicePlacement {
+    let placed = world.desired(service).release.map(|release| place(world, service, release, hosts, &[]));
+    let refusals =
+        placed.into_iter().flat_map(|it| it.refusals).map(|(host, reason)| (host, reason.to_string()));
     let replicas = world.replicas_of(&service.id).filter_map(|it| replica(world, it, hosts));
     ServicePlacement { replicas: replicas.collect(), refusals: refusals.collect() }
 }
 
-fn replica(world: &ProjectWorld, replica: &Replica, hosts: &[HostView]) -> Option<ReplicaPlacement> {
+fn replica(world: &ProjectSnapshot, replica: &Replica, hosts: &[HostView]) -> Option<ReplicaPlacement> {
     let view = |replica: &Replica| hosts.iter().find(|view| view.host.id == replica.host_id);
     let host = &view(replica)?.host;
     let placement = &world.release_of(replica)?.spec.placement;

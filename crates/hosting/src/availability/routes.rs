@@ -23,8 +23,8 @@ use utoipa_axum::routes;
 use super::{drain, placement};
 use crate::context::Context;
 use crate::hosts::routes::hosts::find;
-use crate::services::routes::services::one;
-use crate::services::views::Wanted;
+use crate::services::routes::services::find_service;
+use crate::services::views::HostViewQuery;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
@@ -48,7 +48,7 @@ async fn show_failover(State(context): State<Context>, caller: Caller) -> Result
     let monitor = live.monitor().clone();
     let timestamp = |at: Moment| clock::rfc3339(clock::now().after(at.since(live.now())));
     let hosts = context.store.hosts().await?.into_iter().filter_map(|host| {
-        let outage = monitor.outages().get(&host.id).filter(|_| caller.sees_host(&host.labels))?;
+        let outage = monitor.outages().get(&host.id).filter(|_| caller.can_access_host(&host.labels))?;
         Some(HostOutage {
             id: host.id.to_string(),
             name: host.name,
@@ -101,7 +101,8 @@ async fn fence_host(
     }
     require_offline(&context, &host)?;
     for world in &projects {
-        let hosts = context.services.host_views(&Wanted::at_home(world, true).everywhere()).await?;
+        let hosts =
+            context.services.host_views(&HostViewQuery::project_hosts(world, true).all_hosts()).await?;
         scheduler::mobility::check_fence(world, &host, request.empty_volumes, &hosts)
             .map_err(ApiError::conflict)?;
     }
@@ -110,13 +111,14 @@ async fn fence_host(
         let names: Vec<_> = volumes.iter().map(|it| &it.spec.name).collect();
         let detail = json!({ "project": world.project.name, "replicas": replicas.len(), "volumes": names });
         let entries = vec![entry(&caller, "host.fence", &host).with(None, Some(detail))];
-        let writes = replicas.iter().map(|it| ProjectWrite::Forget(it.id.clone()));
-        let writes = writes.chain(volumes.iter().map(|it| ProjectWrite::Abandon(it.id.clone()))).collect();
-        let given_up = volumes.iter().map(|it| scheduler::desired::engine_volume_name(&world, it)).collect();
-        context.store.forget_volumes(host.id.clone(), given_up).await?;
+        let writes = replicas.iter().map(|it| ProjectWrite::DeleteReplica(it.id.clone()));
+        let writes =
+            writes.chain(volumes.iter().map(|it| ProjectWrite::AbandonVolume(it.id.clone()))).collect();
+        let abandoned = volumes.iter().map(|it| scheduler::desired::engine_volume_name(&world, it)).collect();
+        context.store.forget_volumes(host.id.clone(), abandoned).await?;
         let expected = Expected::OneOf(vec![world.project.version]);
         context.store.write_steps(world.project.id.clone(), expected, writes, entries, clock::now()).await?;
-        context.services.look_at(world.project.id);
+        context.services.enqueue_reconcile(world.project.id);
         context.hub.projects_changed([world.project.name]);
     }
     set_mode(&context, &host, HostMode::Cordoned, entry(&caller, "host.change", &host)).await?;
@@ -190,12 +192,12 @@ async fn show_placement(
     caller: Caller,
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Json<ServicePlacement>, ApiError> {
-    let (world, service) = one(&context, &project, &name).await?;
-    let hosts = context.services.host_views(&Wanted::at_home(&world, true).everywhere()).await?;
+    let (world, service) = find_service(&context, &project, &name).await?;
+    let hosts = context.services.host_views(&HostViewQuery::project_hosts(&world, true).all_hosts()).await?;
     let mut explained = placement::explain(&world, &service, &hosts);
-    explained
-        .refusals
-        .retain(|name, _| hosts.iter().any(|it| it.host.name == *name && caller.sees_host(&it.host.labels)));
+    explained.refusals.retain(|name, _| {
+        hosts.iter().any(|it| it.host.name == *name && caller.can_access_host(&it.host.labels))
+    });
     Ok(Json(explained))
 }
 
@@ -230,7 +232,7 @@ async fn service_usage(
     _: Caller,
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Json<Usage>, ApiError> {
-    Ok(usage(&context, one(&context, &project, &name).await?.1.id.as_str()))
+    Ok(usage(&context, find_service(&context, &project, &name).await?.1.id.as_str()))
 }
 
 fn usage(context: &Context, id: &str) -> Json<Usage> {
@@ -247,7 +249,7 @@ fn entry(caller: &Caller, action: &'static str, host: &Host) -> AuditEntry {
 }
 
 fn require_offline(context: &Context, Host { id, name, .. }: &Host) -> Result<(), ApiError> {
-    if context.services.live.presence(id) == Presence::Gone {
+    if context.services.live.presence(id) == Presence::Offline {
         return Ok(());
     }
     Err(ApiError::conflict(format!("{name} is not offline; to empty it, run muster hosts drain {name}")))
@@ -269,8 +271,8 @@ async fn set_mode(
     let change = HostChange { mode: Some(mode), ..HostChange::default() };
     let host = context.store.change_host(host.id.clone(), change, Expected::Any, entry).await?;
     context.services.live.state_changed(&host.id);
-    context.services.place_again();
-    context.services.look_at_all_of(&host.id).await?;
+    context.services.retry_unplaced();
+    context.services.enqueue_projects_on(&host.id).await?;
     context.hub.hosts_changed([host.id.to_string()]);
     Ok(host)
 }

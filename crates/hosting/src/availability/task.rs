@@ -1,4 +1,4 @@
-//! Background tasks: the failover clocks and the usage sampler.
+//! Background tasks: the failover timers and the usage sampler.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use store::{AuditEntry, StoreError};
 
 use crate::services::Services;
 
-const TICK: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Advances the failover clocks and acts on what changed.
+/// Advances the failover timers and applies the resulting changes.
 pub(crate) async fn watch(services: Arc<Services>) {
     let mut applied = services.live.monitor().clone();
-    let mut ticks = every(TICK);
+    let mut ticks = every(TICK_INTERVAL);
     loop {
         ticks.tick().await;
         let current = services.live.tick();
@@ -53,16 +53,16 @@ async fn apply(services: &Services, before: &Monitor, after: &Monitor) -> Result
         if failed_over != before.is_failed_over(id)
             && let Some(host) = services.store.host(id.as_str()).await?
         {
-            let (action, what) = match failed_over {
+            let (action, description) = match failed_over {
                 true => ("host.failover", "is still offline; starting its stateless replicas elsewhere"),
                 false => ("host.return", "is back; removing duplicate replicas"),
             };
             let entry = AuditEntry::of_system(clock::now(), action, format!("host/{}", host.name));
             services.store.set_failed_over(id.clone(), failed_over, entry).await?;
-            tracing::warn!(host = %id, "host {} {what}", host.name);
-            services.place_again();
+            tracing::warn!(host = %id, "host {} {description}", host.name);
+            services.retry_unplaced();
         }
-        services.look_at_all_of(id).await?;
+        services.enqueue_projects_on(id).await?;
         services.hub.hosts_changed([id.to_string()]);
     }
     Ok(())
@@ -74,7 +74,7 @@ pub(crate) async fn sample_usage(services: Arc<Services>) {
     let mut ticks = every(charts::INTERVAL);
     loop {
         ticks.tick().await;
-        let Ok(known) = services.store.service_marks().await else { continue };
+        let Ok(known) = services.store.service_counts().await else { continue };
         let known: BTreeSet<_> = known.keys().map(|id| id.as_str()).collect();
         let usage = lock(&services.live.usage).sample(clock::now(), |id| known.contains(id));
         services.live.chart.sample(&services.store, usage).await;

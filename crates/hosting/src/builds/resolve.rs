@@ -1,4 +1,4 @@
-//! Gives each service with `build:` its image: that of a finished build with the same inputs, or a placeholder.
+//! Resolves the image of each service with `build:`, to a finished build with the same inputs or to a placeholder.
 
 use std::collections::BTreeMap;
 
@@ -15,33 +15,33 @@ use store::hosting::tasks::TaskFilter;
 
 use super::platforms::Fleet;
 use crate::services::Services;
-use crate::services::deploy::{DeployError, Wish};
+use crate::services::deploy::{DeployError, ValidatedDeployment};
 
-/// The most blobs of one context.
+/// Maximum number of blobs per build context.
 const MAX_CHUNKS: usize = 16_384;
 
 /// An image that a deployment needs.
-pub(crate) struct Needed {
+pub(crate) struct RequiredImage {
     /// The first service that runs it.
     pub(crate) service: String,
-    /// Stands for the recipe and the registry.
+    /// Hash of the recipe and the registry.
     pub(crate) fingerprint: String,
     pub(crate) repository: String,
     pub(crate) recipe: Recipe,
     pub(crate) build: compose::Build,
-    /// The build that has produced it, or is doing so.
+    /// The finished or running build task.
     pub(crate) task: Option<Task>,
-    /// The image that a stored source had for the same inputs.
-    kept: Option<String>,
+    /// The image recorded in a stored source for the same inputs.
+    stored_image: Option<String>,
 }
 
-impl Needed {
+impl RequiredImage {
     /// The pushed image, once there is one.
     pub(crate) fn image(&self) -> Option<String> {
-        self.kept.clone().or_else(|| self.task.as_ref()?.image())
+        self.stored_image.clone().or_else(|| self.task.as_ref()?.image())
     }
 
-    /// What a plan says about building it.
+    /// Returns the line that describes this build in a deployment plan.
     pub(crate) fn plan_line(&self) -> String {
         let platform = self.recipe.platform.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
         format!("* {}: build {}{platform}", self.service, self.repository)
@@ -55,24 +55,24 @@ impl Needed {
 }
 
 impl Services {
-    /// Reads a deploy request, and lists the images that its `build:` sections describe, each once.
+    /// Parses a deploy request and lists the distinct images that its `build:` sections describe.
     pub(super) async fn read_with_builds(
         &self,
         scope: Option<&model::Scope>,
         project: &str,
         body: &DeployRequest,
-    ) -> Result<(Wish, Vec<Needed>), DeployError> {
-        let mut wish = self.read_wish(project, body).await?;
-        let known = std::mem::take(&mut wish.source.images);
-        let compose = &mut wish.compose;
-        let inputs = wish.source.request.build.clone().unwrap_or_else(|| {
+    ) -> Result<(ValidatedDeployment, Vec<RequiredImage>), DeployError> {
+        let mut deployment = self.validate_deployment(project, body).await?;
+        let known = std::mem::take(&mut deployment.source.images);
+        let compose = &mut deployment.compose;
+        let inputs = deployment.source.request.build.clone().unwrap_or_else(|| {
             let mut inputs = BuildInputs::default();
             inputs.never = true;
             inputs
         });
-        let (mut all, mut images): (Vec<Needed>, _) = (Vec::new(), BTreeMap::new());
+        let (mut required, mut images): (Vec<RequiredImage>, _) = (Vec::new(), BTreeMap::new());
         if compose.services.iter().all(|it| it.build.is_none()) {
-            return Ok((wish, all));
+            return Ok((deployment, required));
         }
         let mut fleet = self.fleet(project, compose.builder.host.clone()).await?;
         fleet.hosts.retain(|(host, _)| scope.is_none_or(|it| it.allows_placement(&host.labels)));
@@ -81,54 +81,63 @@ impl Services {
             let Some(build) = service.build.take() else { continue };
             let files = inputs.services.get(&service.name);
             let lacks_files = files.is_none() && build.local_contexts().next().is_some();
-            if !build.is_wanted(inputs.always, inputs.never) || (build.has_image && lacks_files) {
-                compose.warnings.push(pulled(service));
+            if !build.should_build(inputs.always, inputs.never) || (build.has_image && lacks_files) {
+                compose.warnings.push(build_ignored_warning(service));
                 continue;
             }
             let (recipe, name) = (recipe(&service.name, &build, files)?, &service.spec.container.image);
-            let runs_it = |it: &&compose::Service| {
+            let uses_image = |it: &&compose::Service| {
                 it.name == service.name || (it.build.is_none() && it.spec.container.image == *name)
             };
-            let mut built = Built::new();
-            for (platform, is_required) in fleet.platforms(&build, services.iter().filter(runs_it)) {
+            let mut built = PlatformImages::new();
+            for (platform, is_required) in fleet.platforms(&build, services.iter().filter(uses_image)) {
                 let recipe =
                     Recipe { platform: platform.clone().or(recipe.platform.clone()), ..recipe.clone() };
                 let text = serde_json::to_vec(&(&recipe, registry)).unwrap_or_default();
                 let fingerprint = hex::encode(self.sealer.fingerprint("build", &text));
-                let kept = self.existing(known.get(&fingerprint).cloned()).await?;
-                let task = match kept {
+                let stored_image = self.existing_image(known.get(&fingerprint).cloned()).await?;
+                let task = match stored_image {
                     Some(_) => None,
-                    None => self.reusable(project, &fingerprint, &recipe, &inputs).await?,
+                    None => self.find_reusable_build(project, &fingerprint, &recipe, &inputs).await?,
                 };
-                if !is_required && kept.is_none() && task.as_ref().and_then(Task::image).is_none() {
+                if !is_required && stored_image.is_none() && task.as_ref().and_then(Task::image).is_none() {
                     continue;
                 }
-                let index = all.iter().position(|it| it.fingerprint == fingerprint).unwrap_or_else(|| {
-                    let repository = repository(registry, project, &service.name);
-                    let (service, build) = (service.name.clone(), build.clone());
-                    all.push(Needed { service, fingerprint, repository, recipe, build, task, kept });
-                    all.len() - 1
-                });
-                built.insert(platform, all[index].reference()?);
+                let index =
+                    required.iter().position(|it| it.fingerprint == fingerprint).unwrap_or_else(|| {
+                        let repository = repository(registry, project, &service.name);
+                        let (service, build) = (service.name.clone(), build.clone());
+                        required.push(RequiredImage {
+                            service,
+                            fingerprint,
+                            repository,
+                            recipe,
+                            build,
+                            task,
+                            stored_image,
+                        });
+                        required.len() - 1
+                    });
+                built.insert(platform, required[index].reference()?);
             }
             let name = name.to_string();
-            use_built(&mut service.spec.container, &built);
+            apply_built_images(&mut service.spec.container, &built);
             images.insert(name, built);
         }
         // Other services can name a built image, as they can under Compose.
         for container in compose.services.iter_mut().map(|it| &mut it.spec.container) {
             if let Some(built) = images.get(&container.image.to_string()) {
-                use_built(container, built);
+                apply_built_images(container, built);
             }
         }
-        wish.source.images =
-            all.iter().filter_map(|it| Some((it.fingerprint.clone(), it.image()?))).collect();
-        Ok((wish, all))
+        deployment.source.images =
+            required.iter().filter_map(|it| Some((it.fingerprint.clone(), it.image()?))).collect();
+        Ok((deployment, required))
     }
 
     async fn fleet(&self, project: &str, builder: Option<String>) -> Result<Fleet, DeployError> {
         let hosts = self.store.hosts().await?.into_iter().map(|host| {
-            let is_online = self.live.for_decisions(&host.id).presence == Presence::Online;
+            let is_online = self.live.scheduler_inputs(&host.id).presence == Presence::Online;
             let is_available = is_online && host.mode == HostMode::Normal && host.facts.docker.is_some();
             (host, is_available)
         });
@@ -136,9 +145,9 @@ impl Services {
         Ok(Fleet { hosts, world: self.store.project(project).await?, builder })
     }
 
-    /// The build to use: one that the request names, else the latest with the same inputs. What a URL leads to can
-    /// have changed, so such a build is used only by name.
-    async fn reusable(
+    /// Finds a build to reuse: one that the request names, otherwise the latest with the same inputs. The content
+    /// behind a URL may have changed, so a build with a remote context is reused only by ID.
+    async fn find_reusable_build(
         &self,
         project: &str,
         fingerprint: &str,
@@ -155,16 +164,17 @@ impl Services {
             builds.iter().find(|it| reuse && !it.cancelling && (it.outcome.is_none() || it.has_succeeded()))
         };
         let Some(task) = named.or_else(latest) else { return Ok(None) };
-        let exists = task.image().is_none() || self.existing(task.image()).await?.is_some();
+        let exists = task.image().is_none() || self.existing_image(task.image()).await?.is_some();
         Ok(exists.then(|| task.clone()))
     }
 
-    /// The image, unless it was deleted from the built-in registry.
-    async fn existing(&self, image: Option<String>) -> Result<Option<String>, DeployError> {
+    /// Returns the image, unless it was deleted from the built-in registry.
+    async fn existing_image(&self, image: Option<String>) -> Result<Option<String>, DeployError> {
         let Some(image) = image else { return Ok(None) };
-        let own = image.strip_prefix(BUILT_IN_REGISTRY).and_then(|it| it.strip_prefix('/')?.split_once('@'));
-        let exists = match own {
-            // This also keeps it from garbage collection until it is deployed.
+        let built_in =
+            image.strip_prefix(BUILT_IN_REGISTRY).and_then(|it| it.strip_prefix('/')?.split_once('@'));
+        let exists = match built_in {
+            // Touching the image also protects it from garbage collection until it is deployed.
             Some((repository, digest)) => {
                 self.store.touch_image(repository.to_owned(), digest.to_owned(), clock::now()).await?
             }
@@ -175,13 +185,14 @@ impl Services {
 }
 
 /// The images of one `build:` section, by platform.
-type Built = BTreeMap<Option<String>, ImageRef>;
+type PlatformImages = BTreeMap<Option<String>, ImageRef>;
 
-fn use_built(container: &mut ContainerSpec, built: &Built) {
+fn apply_built_images(container: &mut ContainerSpec, built: &PlatformImages) {
     let wanted = container.engine.platform.as_deref().map(platform::architecture);
-    let own = built.iter().find(|(it, _)| it.as_deref().map(platform::architecture) == wanted);
-    let Some((platform, image)) = own.or(built.first_key_value()) else { return };
-    (container.image, container.pull) = (image.clone(), Pull::Missing);
+    let matching = built.iter().find(|(it, _)| it.as_deref().map(platform::architecture) == wanted);
+    let Some((platform, image)) = matching.or(built.first_key_value()) else { return };
+    container.image = image.clone();
+    container.pull = Pull::Missing;
     if built.len() > 1 && wanted.is_none() {
         container.platform_images =
             built.iter().filter_map(|(platform, image)| Some((platform.clone()?, image.clone()))).collect();
@@ -229,7 +240,7 @@ fn repository(registry: Option<&str>, project: &str, service: &str) -> String {
     }
 }
 
-fn pulled(service: &compose::Service) -> Problem {
+fn build_ignored_warning(service: &compose::Service) -> Problem {
     Problem {
         file: service.file.clone(),
         line: service.line,

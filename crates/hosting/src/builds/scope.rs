@@ -1,4 +1,4 @@
-//! Reads a deploy request on behalf of a caller, whose scope limits what it may name.
+//! Parses a deploy request and checks it against the caller's scope.
 
 use api::uploads::DeployRequest;
 use host_proto::task::Source;
@@ -6,44 +6,49 @@ use model::Scope;
 use model::service::ImageRef;
 use server_base::http::caller::Caller;
 
-use super::resolve::Needed;
+use super::resolve::RequiredImage;
 use crate::Context;
 use crate::context::scope::{confine, is_foreign_image};
-use crate::services::deploy::{DeployError, Wish};
+use crate::services::deploy::{DeployError, ValidatedDeployment};
 
 impl Context {
-    /// What is to be deployed, and the images that it needs built.
+    /// Returns the validated deployment and the images that must be built for it.
     pub(crate) async fn read_deployment(
         &self,
         caller: &Caller,
         project: &str,
         body: &DeployRequest,
-    ) -> Result<(Wish, Vec<Needed>), DeployError> {
-        let (mut wish, needed) = self.services.read_with_builds(caller.scope(), project, body).await?;
-        self.add_collector(&mut wish, caller.scope().is_some()).await?;
-        let Some(scope) = caller.scope() else { return Ok((wish, needed)) };
-        let mut refusals = confine(self, scope, project, &mut wish.compose).await?;
+    ) -> Result<(ValidatedDeployment, Vec<RequiredImage>), DeployError> {
+        let (mut deployment, needed) = self.services.read_with_builds(caller.scope(), project, body).await?;
+        self.add_collector(&mut deployment, caller.scope().is_some()).await?;
+        let Some(scope) = caller.scope() else { return Ok((deployment, needed)) };
+        let mut refusals = confine(self, scope, project, &mut deployment.compose).await?;
         refusals.extend(
-            wish.adopt.as_ref().map(|_| "only an operator without a scope can adopt a project".to_owned()),
+            deployment
+                .adopt
+                .as_ref()
+                .map(|_| "only an operator without a scope can adopt a project".to_owned()),
         );
         if !needed.is_empty() {
             let mut foreign = self.store.registry_names(None).await?.unwrap_or_default();
             foreign.retain(|it| !scope.allows_repository(it));
             refusals.extend(needed.iter().filter_map(|it| self.build_refusal(scope, &foreign, it)));
         }
-        if refusals.is_empty() { Ok((wish, needed)) } else { Err(DeployError::Refused(refusals)) }
+        if refusals.is_empty() { Ok((deployment, needed)) } else { Err(DeployError::Refused(refusals)) }
     }
 
-    /// A builder may pull each repository that its build names, and push to its target.
-    fn build_refusal(&self, scope: &Scope, foreign: &[String], needed: &Needed) -> Option<String> {
-        let Needed { service, recipe, repository, .. } = needed;
+    /// Checks a build against the scope: a builder may pull every repository that the build references, and push to its
+    /// target.
+    fn build_refusal(&self, scope: &Scope, foreign: &[String], needed: &RequiredImage) -> Option<String> {
+        let RequiredImage { service, recipe, repository, .. } = needed;
         let contexts = recipe
             .sources()
             .filter_map(|it| if let Source::Remote(url) = it { Some(url.as_str()) } else { None });
         let texts =
             [repository, &recipe.dockerfile].into_iter().chain(&recipe.cache_from).map(String::as_str);
         let mut texts = texts.chain(contexts).chain(recipe.args.values().map(|it| it.expose()));
-        let read = texts.find_map(|text| foreign.iter().find(|it| crate::registry::names(text, it)));
+        let read =
+            texts.find_map(|text| foreign.iter().find(|it| crate::registry::mentions_repository(text, it)));
         let target = repository.parse::<ImageRef>().ok();
         let written = target.is_some_and(|it| is_foreign_image(self, scope, it.registry(), it.repository()));
         read.or(written.then_some(repository))

@@ -1,11 +1,11 @@
-//! Keeps a caller that has a scope from reaching another scope through a host, a network, a volume, an image or a
-//! domain. What a project already has, someone without a scope gave it, so it may keep it.
+//! Prevents a scoped caller from reaching another scope through a host, network, volume, image or domain. A project may
+//! keep what it already has, because an unscoped operator granted it.
 
 use host_proto::desired::{VolumeOrigin, host_capabilities};
 use host_proto::task::BUILT_IN_REGISTRY;
 use model::Scope;
 use model::hosting::ingress::Claim;
-use model::hosting::{Host, ProjectWorld, Release};
+use model::hosting::{Host, ProjectSnapshot, Release};
 use model::scope::LabelSet;
 use model::service::ServiceSpec;
 use model::service::domain::Domain;
@@ -16,45 +16,47 @@ use store::{Store, StoreError};
 
 use crate::{Context, Runtime};
 
-const ASK: &str = "only an operator without a scope can";
+const UNSCOPED_ONLY: &str = "only an operator without a scope can";
 
-/// Whether entering a release's containers gives access to their host.
+/// Whether exec into a release's containers gives access to their host.
 pub(crate) fn has_host_access(release: &Release) -> bool {
     release.spec.host_access || !host_capabilities(&release.spec.container.security.cap_add).is_empty()
 }
 
-/// Refuses a caller that has a scope a way to run commands in a project that has host access.
+/// Denies a scoped caller any way to run commands in a project that has host access.
 pub(crate) async fn require_confined(store: &Store, caller: &Caller, project: &str) -> Result<(), ApiError> {
     if caller.scope().is_none() {
         return Ok(());
     }
     require_project(caller, project)?;
     if store.project(project).await?.is_some_and(|it| it.releases.values().any(has_host_access)) {
-        return Err(ApiError::forbidden(format!("{project} has host access; {ASK} run commands in it")));
+        return Err(ApiError::forbidden(format!(
+            "{project} has host access; {UNSCOPED_ONLY} run commands in it"
+        )));
     }
     Ok(())
 }
 
-/// Makes a project outside the caller's scope look absent.
+/// Returns "not found" for a project outside the caller's scope.
 pub(crate) fn require_project(caller: &Caller, project: &str) -> Result<(), ApiError> {
     let missing = || ApiError::not_found(format!("there is no project {project:.64} in your scope"));
-    caller.sees_project(project).then_some(()).ok_or_else(missing)
+    caller.can_access_project(project).then_some(()).ok_or_else(missing)
 }
 
-/// Whether the caller may have containers started on a host.
+/// Whether the caller may place containers on a host.
 pub(crate) fn may_place(caller: &Caller, host: &Host) -> bool {
     caller.scope().is_none_or(|scope| scope.allows_placement(&host.labels))
 }
 
-/// Whether the caller may give a project a domain. A name belongs to the scope that has it, with all its paths, and a
-/// wildcard reserves the names that it covers.
+/// Returns why the scope may not add a domain, if it may not. A name and all its paths belong to the scope that uses
+/// it, and a wildcard reserves the names that it covers.
 pub(crate) fn domain_refusal(scope: &Scope, claims: &[Claim<'_>], new: &Domain) -> Option<String> {
     let is_own = |claim: &&Claim<'_>| scope.allows_project(&claim.project.project.name);
     if claims.iter().filter(is_own).any(|it| it.domain.key() == new.key()) {
         return None;
     }
     if new.name.starts_with('*') {
-        return Some(format!("{ASK} add the wildcard domain {new}"));
+        return Some(format!("{UNSCOPED_ONLY} add the wildcard domain {new}"));
     }
     let covers =
         |name: &str| name == new.name || name.strip_prefix('*').is_some_and(|it| new.name.ends_with(it));
@@ -62,15 +64,15 @@ pub(crate) fn domain_refusal(scope: &Scope, claims: &[Claim<'_>], new: &Domain) 
     is_taken.then(|| format!("domain {} is used outside your scope", new.name))
 }
 
-/// Networks and volumes, by the names that they have on a host.
+/// Network and volume names, as they appear on a host.
 #[derive(Default)]
-struct Names {
+struct ResourceNames {
     networks: Vec<String>,
     volumes: Vec<String>,
 }
 
-impl Names {
-    fn add(&mut self, world: &ProjectWorld) {
+impl ResourceNames {
+    fn add(&mut self, world: &ProjectSnapshot) {
         let project = &world.project;
         let networks = project.networks.iter().chain(world.networks.iter().map(|it| &it.spec));
         self.networks.extend(networks.map(|it| it.global_name(&project.name)));
@@ -87,7 +89,7 @@ fn is_named_within(scope: &Scope, name: &str) -> bool {
     }
 }
 
-/// Why a scope may not deploy these files. If it may, their services are limited to its hosts.
+/// Returns the reasons why a scope may not deploy this project, and restricts its services to the scope's hosts.
 pub(crate) async fn confine(
     context: &Context,
     scope: &Scope,
@@ -105,7 +107,7 @@ pub(crate) async fn confine(
         let spec = &mut service.spec;
         let domains = spec.domains.iter().filter_map(|it| domain_refusal(scope, &claims, it));
         let own = service_refusals(context, scope, spec).into_iter().chain(domains);
-        refusals.extend(own.map(|why| format!("{}: {why}", service.name)));
+        refusals.extend(own.map(|reason| format!("{}: {reason}", service.name)));
         if !scope.allows_placement(&model::Labels::new()) {
             spec.placement.scope = placement.iter().cloned().collect();
         }
@@ -119,7 +121,7 @@ async fn shared_refusals(
     project: &str,
     compose: &compose::Project,
 ) -> Result<Vec<String>, StoreError> {
-    let (mut own, mut foreign) = (Names::default(), Names::default());
+    let (mut own, mut foreign) = (ResourceNames::default(), ResourceNames::default());
     for other in store.projects().await? {
         let names = match other.name == project {
             true => &mut own,
@@ -139,14 +141,14 @@ async fn shared_refusals(
     for (kind, name, own, foreign) in
         networks.chain(volumes.map(|(_, name)| ("volume", name, &own.volumes, &foreign.volumes)))
     {
-        let why = format!(
+        let reason = format!(
             "the {kind} {name} may belong to another scope; name it {project}_NAME, or have an operator without a scope deploy it once"
         );
         if !own.contains(&name)
             && (foreign.contains(&name) || !is_named_within(scope, &name))
-            && !refusals.contains(&why)
+            && !refusals.contains(&reason)
         {
-            refusals.push(why);
+            refusals.push(reason);
         }
     }
     Ok(refusals)
@@ -154,9 +156,9 @@ async fn shared_refusals(
 
 fn service_refusals(context: &Context, scope: &Scope, spec: &ServiceSpec) -> Vec<String> {
     let mut refusals: Vec<_> =
-        spec.needed_host_access().iter().map(|it| format!("{ASK} deploy {it}")).collect();
+        spec.needed_host_access().iter().map(|it| format!("{UNSCOPED_ONLY} deploy {it}")).collect();
     if spec.host_access && refusals.is_empty() {
-        refusals.push(format!("{ASK} allow host access"));
+        refusals.push(format!("{UNSCOPED_ONLY} allow host access"));
     }
     let foreign =
         spec.container.images().filter(|it| is_foreign_image(context, scope, it.registry(), it.repository()));
@@ -166,15 +168,15 @@ fn service_refusals(context: &Context, scope: &Scope, spec: &ServiceSpec) -> Vec
 
 /// Whether an image is in the built-in registry, under another scope's project.
 pub(crate) fn is_foreign_image(context: &Context, scope: &Scope, registry: &str, repository: &str) -> bool {
-    let url = &context.about.public_url;
+    let url = &context.info.public_url;
     let address =
         url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).split('/').next().unwrap_or_default();
-    let is_here =
+    let is_built_in =
         [BUILT_IN_REGISTRY, address.trim_end_matches(":443")].contains(&registry.trim_end_matches(":443"));
-    is_here && !scope.allows_repository(repository)
+    is_built_in && !scope.allows_repository(repository)
 }
 
-/// Refuses new labels of a host that move it out of the scope or across another one's border.
+/// Rejects label changes that move a host out of the scope, or into or out of another scope.
 pub(crate) async fn check_host_labels(
     store: &Store,
     scope: &Scope,
@@ -185,7 +187,7 @@ pub(crate) async fn check_host_labels(
     let crosses =
         |set: &LabelSet| !scope.allows_host(set.labels()) && set.matches(&host.labels) != set.matches(labels);
     if !scope.allows_host(labels) || scopes.iter().flat_map(|it| &it.hosts).any(crosses) {
-        return Err(ApiError::forbidden(format!("{ASK} move a host into or out of a scope")));
+        return Err(ApiError::forbidden(format!("{UNSCOPED_ONLY} move a host into or out of a scope")));
     }
     // Another project's selector would send its containers and secrets here.
     for project in store.projects().await?.iter().filter(|it| !scope.allows_project(&it.name)) {
@@ -194,7 +196,7 @@ pub(crate) async fn check_host_labels(
         let admits = |release: &Release, host: &Host| scheduler::place::admits(&release.spec.placement, host);
         if releases.values().any(|it| admits(it, &relabelled) && !admits(it, host)) {
             return Err(ApiError::forbidden(format!(
-                "a service outside your scope selects these labels; {ASK} set them"
+                "a service outside your scope selects these labels; {UNSCOPED_ONLY} set them"
             )));
         }
     }

@@ -1,4 +1,4 @@
-//! The alert condition of domains: the certificate is near its end and has not been replaced.
+//! Alert condition for certificates that are about to expire and have not been replaced.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use store::StoreError;
 
 use crate::Context;
 
-/// The warning time, unless a quarter of the lifetime is shorter.
-const WARNING: Duration = Duration::from_hours(14 * 24);
+/// How long before expiry to alert, capped at a quarter of the certificate's lifetime.
+const WARNING_PERIOD: Duration = Duration::from_hours(14 * 24);
 
 pub(crate) async fn expiring(context: Context) -> Result<Vec<Condition>, StoreError> {
     let (snapshot, now) = (context.services.ingress.snapshot().await?, clock::now());
-    let (rows, mut found) = (&snapshot.rows, Vec::new());
+    let (rows, mut conditions) = (&snapshot.rows, Vec::new());
     for claim in rows.domains.claims().iter().filter(|it| it.domain.https) {
         let (name, project) = (&claim.domain.name, &claim.project.project.name);
         let served = best(&rows.certificates, name, now);
@@ -26,15 +26,15 @@ pub(crate) async fn expiring(context: Context) -> Result<Vec<Condition>, StoreEr
         let verb = if served.not_after <= now { "expired" } else { "expires" };
         let summary = format!("The certificate of {name} {verb} at {}.", clock::rfc3339(served.not_after));
         let (subject, owner) = (format!("{project}/{name}"), Owner::Project(project.clone()));
-        found.push(Condition::new(Rule::CertificateExpiring, subject, owner, summary));
+        conditions.push(Condition::new(Rule::CertificateExpiring, subject, owner, summary));
     }
-    Ok(found)
+    Ok(conditions)
 }
 
 fn warn_at(it: &Certificate, directory: &str) -> UnixMillis {
-    let near_end = it.not_after.before(WARNING.min(it.not_after.since(it.not_before) / 4));
+    let near_expiry = it.not_after.before(WARNING_PERIOD.min(it.not_after.since(it.not_before) / 4));
     // A CA can ask for a later renewal.
-    if it.acme_directory.is_some() { near_end.max(renew_at(it, directory)) } else { near_end }
+    if it.acme_directory.is_some() { near_expiry.max(renew_at(it, directory)) } else { near_expiry }
 }
 
 #[cfg(test)]

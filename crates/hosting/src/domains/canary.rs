@@ -1,8 +1,8 @@
-//! What the ingress hosts report about canary stages. The counters are the hosts', so they outlast a server restart.
+//! Canary stage metrics from ingress hosts. The hosts keep the counters, so they survive a server restart.
 
 use host_proto::canary::Comparison;
 use model::UnixMillis;
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 use scheduler::Step;
 use server_base::lock;
 use store::StoreError;
@@ -13,7 +13,7 @@ impl Ingress {
     pub(crate) async fn advance_canaries(
         &self,
         step: &mut Step,
-        world: &ProjectWorld,
+        world: &ProjectSnapshot,
         now: UnixMillis,
     ) -> Result<(), StoreError> {
         if world.deployment.iter().flat_map(|it| &it.items).any(|it| !it.canary.is_empty()) {
@@ -23,7 +23,8 @@ impl Ingress {
         Ok(())
     }
 
-    /// The requests of a stage on all ingress hosts, and whether each reachable one has reported to this server.
+    /// Returns a stage's traffic summed over all ingress hosts, and whether every reachable host has reported to this
+    /// server.
     pub(crate) fn canary_traffic(&self, snapshot: &Snapshot, id: &str) -> (Comparison, bool) {
         let (reports, mut total) = (lock(&self.reports), Comparison::default());
         let counted = snapshot.hosts.iter().filter_map(|it| reports.get(&it.id)?.canaries.as_ref()?.get(id));

@@ -1,4 +1,4 @@
-//! Validates and seals certificates, concludes ACME orders, and keeps the ACME account key.
+//! Validates and seals certificates, completes ACME orders, and stores the ACME account key.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ use store::{AuditEntry, SealedSecret, Store, StoreError};
 use super::Changes;
 
 const ACCOUNT_KEY: &str = "acme-account-key";
-/// A DNS record takes time to propagate, so webhooks hear only of this failed check.
-const REPORTED_CHECK: u32 = 5;
+/// Number of failed DNS checks at which webhooks are notified. Earlier failures are expected while a record propagates.
+const NOTIFY_AT_CHECK_FAILURES: u32 = 5;
 
 /// The ACME account. Its key lives on the server, so it outlives any primary.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ pub(super) fn to_write(decision: Decision) -> IngressWrite {
     }
 }
 
-/// Tells webhooks of the failed attempts among `writes`.
+/// Raises a webhook event for each failed attempt in `writes`.
 pub(super) async fn raise_failures(
     store: &Store,
     rows: &IngressRows,
@@ -85,7 +85,8 @@ pub(super) async fn raise_failures(
         if let IngressWrite::PutOrder(new @ Order { name, error: Some(reason), .. }) = write
             && let Some(old) = rows.orders.iter().find(|it| it.name == *name)
             && (new.ca_failures > old.ca_failures
-                || (new.check_failures == REPORTED_CHECK && old.check_failures < REPORTED_CHECK))
+                || (new.check_failures == NOTIFY_AT_CHECK_FAILURES
+                    && old.check_failures < NOTIFY_AT_CHECK_FAILURES))
         {
             let text = format!("Cannot obtain a certificate for {name}: {reason}");
             let data = json!({"domain": name, "reason": reason});
@@ -142,8 +143,9 @@ pub(super) fn replace(
     (writes, Some(entry.with(None, Some(details))))
 }
 
-/// What a host's result changes. One that is repeated, or comes from a host that does not hold the order, changes nothing.
-pub(super) fn conclude(
+/// Returns the changes for a host's order result. Duplicate results, and results from a host that does not hold the
+/// order, are ignored.
+pub(super) fn complete_order(
     rows: &IngressRows,
     sealer: &Sealer,
     host: &HostId,
@@ -167,7 +169,9 @@ pub(super) fn conclude(
     };
     match result.map(|issued| accept(rows, sealer, &order.name, issued)) {
         Ok(Ok(changes)) => changes,
-        Ok(Err(why)) => fail(CertFailure::CaError, &format!("the issued certificate was rejected: {why}"), 0),
+        Ok(Err(reason)) => {
+            fail(CertFailure::CaError, &format!("the issued certificate was rejected: {reason}"), 0)
+        }
         Err(failure) => fail(failure.code, &failure.message, failure.retry_after_ms),
     }
 }

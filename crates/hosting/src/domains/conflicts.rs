@@ -1,4 +1,4 @@
-//! Reasons why the hosts cannot serve a new domain, for deployment plans and for `POST /domains`.
+//! Detects conflicts that prevent hosts from serving a new domain, for deployment plans and `POST /domains`.
 
 use host_proto::id::ProjectId;
 use model::hosting::Host;
@@ -8,8 +8,8 @@ use store::{Store, StoreError};
 
 use crate::live::LiveHosts;
 
-/// The refusal for a service that publishes an ingress port on an ingress host.
-pub(crate) fn published(
+/// Returns an error message if a service publishes an ingress port on an ingress host.
+pub(crate) fn port_conflict(
     service: &str,
     spec: &ServiceSpec,
     host: &str,
@@ -22,8 +22,8 @@ pub(crate) fn published(
     ))
 }
 
-/// All refusals. The ports of the project `replanned` are the caller's to check.
-pub(crate) async fn of_hosts(
+/// Returns all conflicts on the ingress hosts. The caller must check the ports of the `replanned` project.
+pub(crate) async fn host_conflicts(
     store: &Store,
     live: &LiveHosts,
     settings: &Settings,
@@ -42,9 +42,9 @@ pub(crate) async fn of_hosts(
     for load in loads.iter().filter(|load| hosts.iter().any(|it| it.id == load.host.id)) {
         let host = &load.host.name;
         let others = load.ports.iter().filter(|it| Some(&it.project_id) != replanned);
-        refusals.extend(others.filter_map(|it| published(&it.service, &it.spec, host, settings)));
-        // The proxy would take such a port at that program's next restart.
-        let taken = live.look(&load.host.id).metrics.map(|it| it.foreign_ports).unwrap_or_default();
+        refusals.extend(others.filter_map(|it| port_conflict(&it.service, &it.spec, host, settings)));
+        // The proxy would take over such a port when the other process next restarts.
+        let taken = live.status(&load.host.id).metrics.map(|it| it.foreign_ports).unwrap_or_default();
         let port = [settings.http_port, settings.https_port].into_iter().find(|it| taken.contains(it));
         refusals.extend(port.map(|port| {
             format!("another program listens on port {port} of {host}; stop it and wait 30 s, or label the host ingress=false")

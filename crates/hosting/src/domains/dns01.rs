@@ -1,4 +1,4 @@
-//! Carries out the orders for names in the DNS provider's zones. An attempt is assigned to the primary like any other, but
+//! Fulfils ACME orders for names in the DNS provider's zones. An attempt is assigned to the primary like any other, but
 //! is not sent to it. Each TXT record is stored before it is published, so that it is removed even after a crash.
 
 pub(super) mod routes;
@@ -12,7 +12,7 @@ use host_proto::Secret;
 use host_proto::desired::{Acme, AcmeOrder};
 use host_proto::id::HostId;
 use host_proto::message::{CertFailed, CertFailure, CertIssued};
-use ingress::acme::dns::{Pending, Provider, Txt, record_name, rfc2136};
+use ingress::acme::dns::{self, Pending, Provider, record_name, rfc2136};
 use model::UnixMillis;
 use model::hosting::ingress::{DnsKind, DnsProvider, TxtRecord};
 use server_base::clock;
@@ -20,12 +20,12 @@ use store::StoreError;
 use store::hosting::ingress::IngressWrite;
 
 use super::snapshot::Snapshot;
-use super::{Ingress, TICK, certificates};
+use super::{Ingress, TICK_INTERVAL, certificates};
 
-/// How long to wait after a record could not be removed.
-const REMOVAL_PAUSE: Duration = Duration::from_mins(10);
-/// When to give up on removing a record.
-const REMOVAL_LIMIT: Duration = Duration::from_hours(7 * 24);
+/// Delay before retrying a failed record removal.
+const REMOVAL_RETRY_DELAY: Duration = Duration::from_mins(10);
+/// Record age after which removal is abandoned.
+const REMOVAL_TIMEOUT: Duration = Duration::from_hours(7 * 24);
 
 fn connect(settings: &DnsProvider, secret: Secret) -> Result<Provider, &'static str> {
     let (endpoint, key_name) = (settings.endpoint.clone(), settings.key_name.clone());
@@ -39,11 +39,11 @@ fn connect(settings: &DnsProvider, secret: Secret) -> Result<Provider, &'static 
 }
 
 impl Ingress {
-    /// The background task.
+    /// Background task that solves DNS-01 challenges.
     pub(crate) async fn solve_dns_challenges(self: Arc<Self>) {
         let mut removal_at = UnixMillis::default();
         loop {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(TICK_INTERVAL).await;
             if let Err(error) = Box::pin(self.dns_round(&mut removal_at)).await {
                 tracing::error!("cannot carry out DNS-01 orders: {error}");
             }
@@ -67,8 +67,11 @@ impl Ingress {
         let secret = secret.and_then(|it| certificates::open(&self.sealer, DnsProvider::SEALED_AS, it));
         let provider = secret.and_then(|it| connect(settings, it).ok());
         let is_clean = self.remove_records(&snapshot, settings, provider.as_ref()).await?;
-        *removal_at =
-            if is_clean || !orders.is_empty() { clock::now() } else { clock::now().after(REMOVAL_PAUSE) };
+        *removal_at = if is_clean || !orders.is_empty() {
+            clock::now()
+        } else {
+            clock::now().after(REMOVAL_RETRY_DELAY)
+        };
         let solver = snapshot.account(&self.sealer).zip(provider);
         let attempts =
             orders.values().map(|(host, order)| self.attempt(settings, solver.as_ref(), host, order));
@@ -105,7 +108,7 @@ impl Ingress {
         let pending = Pending::begin(acme, order).await?;
         if let Some(value) = pending.value.clone() {
             let record = TxtRecord { name: record_name(&order.name), value, created_at: clock::now() };
-            let txt = Txt {
+            let txt = dns::TxtRecord {
                 zone: settings.zone_of(&order.name).unwrap_or_default(),
                 name: &record.name,
                 value: &record.value,
@@ -114,14 +117,15 @@ impl Ingress {
                 Ok(()) => provider.publish(txt, &settings.name_servers).await,
                 Err(error) => Err(error.to_string()),
             };
-            if let Err(why) = published {
-                return Err(pending.abandon(why));
+            if let Err(error) = published {
+                return Err(pending.abandon(error));
             }
         }
         pending.finish().await
     }
 
-    /// Whether none is left. It stops at the first failure, which the other records would probably share.
+    /// Removes the stored TXT records and returns whether all were removed. Stops at the first failure, which would
+    /// probably affect the other records too.
     async fn remove_records(
         &self,
         snapshot: &Snapshot,
@@ -129,14 +133,14 @@ impl Ingress {
         provider: Option<&Provider>,
     ) -> Result<bool, StoreError> {
         for record @ TxtRecord { name, value, created_at } in &snapshot.rows.txt_records {
-            let zone = settings.zone_of(name).filter(|_| clock::now() < created_at.after(REMOVAL_LIMIT));
+            let zone = settings.zone_of(name).filter(|_| clock::now() < created_at.after(REMOVAL_TIMEOUT));
             match zone.zip(provider) {
                 None => tracing::warn!(
                     "cannot remove the TXT record {name} with the value {value}; delete it by hand"
                 ),
                 Some((zone, provider)) => {
-                    if let Err(why) = provider.remove(Txt { zone, name, value }).await {
-                        tracing::warn!("{why}");
+                    if let Err(error) = provider.remove(dns::TxtRecord { zone, name, value }).await {
+                        tracing::warn!("{error}");
                         return Ok(false);
                     }
                 }

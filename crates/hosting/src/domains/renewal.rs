@@ -1,4 +1,5 @@
-//! Asks the CA when it wants each certificate renewed (ARI). Without an answer, the usual schedule applies.
+//! Polls the CA for each certificate's suggested renewal window (ARI). Without a response, the default schedule
+//! applies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,17 +10,17 @@ use model::UnixMillis;
 use model::hosting::ingress::{Certificate, Settings};
 use server_base::{clock, lock};
 
-use super::{Ingress, TICK};
+use super::{Ingress, TICK_INTERVAL};
 
-/// How often to ask, unless the CA says.
-const INTERVAL: Duration = Duration::from_hours(6);
+/// Polling interval, unless the CA sends `Retry-After`.
+const POLL_INTERVAL: Duration = Duration::from_hours(6);
 
 impl Ingress {
-    /// The background task.
+    /// Background task that polls renewal windows.
     pub(crate) async fn poll_renewal_windows(self: Arc<Self>) {
         let mut next = BTreeMap::new();
         loop {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(TICK_INTERVAL).await;
             let Ok(snapshot) = self.snapshot().await else { continue };
             let stored = |id: &_| snapshot.rows.certificates.iter().any(|it| it.id == *id);
             if next.len() > snapshot.rows.certificates.len() {
@@ -31,10 +32,13 @@ impl Ingress {
                 |it: &&Certificate| now < it.not_after && next.get(&it.id).is_none_or(|at| *at <= now);
             let Some(certificate) = snapshot.renewable().find(is_due) else { continue };
             let window = fetch(&snapshot.rows.settings, certificate).await;
-            let wait = window.map(|it| it.retry_after).filter(|it| !it.is_zero()).unwrap_or(INTERVAL);
-            next.insert(certificate.id.clone(), now.after(wait.clamp(Duration::from_mins(1), 4 * INTERVAL)));
+            let wait = window.map(|it| it.retry_after).filter(|it| !it.is_zero()).unwrap_or(POLL_INTERVAL);
+            next.insert(
+                certificate.id.clone(),
+                now.after(wait.clamp(Duration::from_mins(1), 4 * POLL_INTERVAL)),
+            );
             if let Some(Window { start, end, .. }) = window {
-                // Spread over the window, and the same for a certificate each time.
+                // Spread renewals over the window, deterministically for each certificate.
                 let share = certificate.id.as_str().bytes().map(i64::from).sum::<i64>() % 100;
                 let at = UnixMillis((start + (end - start) * share / 100) * 1000);
                 if lock(&self.suggested).insert(certificate.id.clone(), at) != Some(at) {

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use model::Role;
 use model::hosting::ingress::{Order, Settings};
-use model::hosting::{ProjectWorld, Service};
+use model::hosting::{ProjectSnapshot, Service};
 use model::service::ServiceSpec;
 use model::service::domain::{self, MAX_DOMAINS};
 use scheduler::certificates::lacks_wildcard;
@@ -37,8 +37,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .merge(super::dns01::routes::router())
 }
 
-fn invalid(why: impl Into<String>) -> ApiError {
-    ApiError::unprocessable(None, why)
+fn invalid(reason: impl Into<String>) -> ApiError {
+    ApiError::unprocessable(None, reason)
 }
 
 fn unknown(name: &str) -> ApiError {
@@ -51,7 +51,7 @@ fn unknown(name: &str) -> ApiError {
 async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<DomainList>, ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
     let mut items = views::domains(&snapshot, &context.services.ingress.outdated(&snapshot));
-    items.retain(|it| caller.sees_project(&it.project));
+    items.retain(|it| caller.can_access_project(&it.project));
     Ok(Json(DomainList { items }))
 }
 
@@ -67,12 +67,12 @@ async fn add(
     add_domain(&context, &caller, &body, |_, _, changes| Ok(changes)).await
 }
 
-/// `also` adds to the transaction.
+/// Adds a domain. `extend_changes` can add writes to the same transaction.
 pub(super) async fn add_domain(
     context: &Context,
     caller: &Caller,
     body: &NewDomain,
-    also: impl FnOnce(&IngressRows, &domain::Domain, Changes) -> Result<Changes, ApiError>,
+    extend_changes: impl FnOnce(&IngressRows, &domain::Domain, Changes) -> Result<Changes, ApiError>,
 ) -> Result<(StatusCode, Json<Domain>), ApiError> {
     let owner = format!("{}/{}", body.project, body.service);
     let missing = || ApiError::not_found(format!("service {owner:?} not found; see `muster services list`"));
@@ -80,20 +80,21 @@ pub(super) async fn add_domain(
         .store
         .project(body.project.as_str())
         .await?
-        .filter(|_| caller.sees_project(&body.project))
+        .filter(|_| caller.can_access_project(&body.project))
         .ok_or_else(missing)?;
     let service = world.service(&body.service).ok_or_else(missing)?;
-    let new = read(body, &world.wanted(service).release.ok_or_else(missing)?.spec).map_err(invalid)?;
+    let new = domain_from_request(body, &world.desired(service).release.ok_or_else(missing)?.spec)
+        .map_err(invalid)?;
     check_hosts(context, &world, service).await?;
     let entry = caller
         .entry("domain.add", format!("domain/{new}"))
         .with(None, Some(json!({"service": owner, "domain": new})));
     let decide = |rows: &IngressRows| {
         let claims = rows.domains.claims();
-        if let Some(why) =
+        if let Some(reason) =
             caller.scope().and_then(|scope| crate::context::scope::domain_refusal(scope, &claims, &new))
         {
-            return Err(ApiError::conflict(why));
+            return Err(ApiError::conflict(reason));
         }
         if let Some(other) = claims.iter().find(|it| it.domain.key() == new.key()) {
             return Err(ApiError::conflict(format!("domain {new} is already used by {}", other.owner())));
@@ -101,11 +102,12 @@ pub(super) async fn add_domain(
         if claims.iter().filter(|it| it.service.id == service.id).count() >= MAX_DOMAINS {
             return Err(invalid(format!("a service can have at most {MAX_DOMAINS} domains")));
         }
-        if let Some(why) = lacks_wildcard(&new, &rows.certificates, rows.settings.dns.as_ref(), clock::now())
+        if let Some(reason) =
+            lacks_wildcard(&new, &rows.certificates, rows.settings.dns.as_ref(), clock::now())
         {
-            return Err(invalid(why));
+            return Err(invalid(reason));
         }
-        also(rows, &new, (vec![IngressWrite::AddDomain(service.clone(), new.clone())], Some(entry)))
+        extend_changes(rows, &new, (vec![IngressWrite::AddDomain(service.clone(), new.clone())], Some(entry)))
     };
     context.services.ingress.update(decide).await?;
     let snapshot = context.services.ingress.snapshot().await?;
@@ -115,10 +117,11 @@ pub(super) async fn add_domain(
     Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
 }
 
-async fn check_hosts(context: &Context, world: &ProjectWorld, service: &Service) -> Result<(), ApiError> {
+async fn check_hosts(context: &Context, world: &ProjectSnapshot, service: &Service) -> Result<(), ApiError> {
     let snapshot = context.services.ingress.snapshot().await?;
     let mut refusals =
-        conflicts::of_hosts(&context.store, &context.services.live, &snapshot.rows.settings, None).await?;
+        conflicts::host_conflicts(&context.store, &context.services.live, &snapshot.rows.settings, None)
+            .await?;
     for host in context.store.hosts().await? {
         if !host.facts.ingress && world.replicas_of(&service.id).any(|it| it.host_id == host.id) {
             refusals.push(format!(
@@ -137,7 +140,7 @@ pub(super) fn parse(name: &str, path: Option<&str>) -> Result<domain::Domain, St
     }
 }
 
-fn read(body: &NewDomain, spec: &ServiceSpec) -> Result<domain::Domain, String> {
+fn domain_from_request(body: &NewDomain, spec: &ServiceSpec) -> Result<domain::Domain, String> {
     let mut new = parse(&body.name, body.path.as_deref())?;
     new.https = body.https.unwrap_or(new.https);
     new.h2c = body.protocol.as_deref().map_or(Ok(false), domain::is_h2c)?;
@@ -229,7 +232,7 @@ async fn change(
 ) -> Result<Json<Ingress>, ApiError> {
     caller.require(Role::Admin)?;
     let decide = |rows: &IngressRows| {
-        let new = settings::changed(rows.settings.clone(), body, context.services.networks)?;
+        let new = settings::apply_change(rows.settings.clone(), body, context.services.networks)?;
         let entry = caller
             .entry("ingress.change", "ingress/settings")
             .with(Some(json!(rows.settings)), Some(json!(new)));

@@ -24,26 +24,27 @@ use super::snapshot::Snapshot;
 use super::{Changes, Ingress, routes, views};
 use crate::context::Context;
 
-/// Most paths with rules on one name, and in all.
+/// Maximum number of paths with rules: per name, and in total.
 const MAX_RULES: (usize, usize) = (32, 4096);
 
 pub(super) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(list, add)).routes(routes!(set, remove))
 }
 
-/// The domains whose requests the rules of a name reach.
+/// Returns the domains that a name's rules apply to.
 fn affected<'a>(claims: &[Claim<'a>], name: &str) -> Vec<Claim<'a>> {
     let is_claimed = claims.iter().any(|it| it.domain.name == name);
-    let reaches = |it: &&Claim<'a>| {
+    let applies_to = |it: &&Claim<'a>| {
         name_covers(name, &it.domain.name) || (!is_claimed && name_covers(&it.domain.name, name))
     };
-    claims.iter().filter(reaches).copied().collect()
+    claims.iter().filter(applies_to).copied().collect()
 }
 
-/// A caller with a scope needs every project that the rules reach. `adding`: it is about to claim the name.
+/// A scoped caller needs access to every project that the rules affect. `adding` means that the caller is about to
+/// claim the name.
 fn authorize(caller: &Caller, rows: &IngressRows, name: &str, adding: bool) -> Result<(), ApiError> {
     let affected = affected(&rows.domains.claims(), name);
-    let is_own = affected.iter().all(|it| caller.sees_project(&it.project.project.name));
+    let is_own = affected.iter().all(|it| caller.can_access_project(&it.project.project.name));
     if is_own && (adding || !affected.is_empty()) {
         return Ok(());
     }
@@ -57,12 +58,18 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Dom
     let ingress = &context.services.ingress;
     let snapshot = ingress.snapshot().await?;
     let claims = snapshot.rows.domains.claims();
-    let is_seen = |rules: &&Rules| {
+    let is_visible = |rules: &&Rules| {
         caller.scope().is_none()
-            || affected(&claims, &rules.name).iter().any(|it| caller.sees_project(&it.project.project.name))
+            || affected(&claims, &rules.name)
+                .iter()
+                .any(|it| caller.can_access_project(&it.project.project.name))
     };
-    let items =
-        snapshot.rows.rules.iter().filter(is_seen).map(|it| with_warnings(ingress, &snapshot, &claims, it));
+    let items = snapshot
+        .rows
+        .rules
+        .iter()
+        .filter(is_visible)
+        .map(|it| with_warnings(ingress, &snapshot, &claims, it));
     Ok(Json(DomainRulesList { items: items.collect() }))
 }
 
@@ -77,15 +84,15 @@ async fn add(
     caller.require(Role::Operator)?;
     let users = change::hash(rules.users.take()).await?;
     let outdated = context.services.ingress.outdated(&*context.services.ingress.snapshot().await?);
-    let also = |rows: &IngressRows, new: &domain::Domain, (mut writes, entry): Changes| {
+    let add_rules = |rows: &IngressRows, new: &domain::Domain, (mut writes, entry): Changes| {
         authorize(&caller, rows, &new.name, true)?;
         let rules = change::apply(stored(rows, new), rules, users)?;
         writes.push(write(rows, &rules, &outdated)?);
         let mut after = entry.as_ref().and_then(|it| it.after.clone()).unwrap_or_default();
-        after["rules"] = audited(&rules, &stored(rows, new));
+        after["rules"] = audit_details(&rules, &stored(rows, new));
         Ok((writes, entry.map(|it| it.with(None, Some(after)))))
     };
-    routes::add_domain(&context, &caller, &domain, also).await
+    routes::add_domain(&context, &caller, &domain, add_rules).await
 }
 
 /// Changes the access rules of a name and path, which need not be a domain yet. For operators.
@@ -101,21 +108,26 @@ async fn set(
     Body(mut body): Body<DomainRulesChange>,
 ) -> Result<Json<DomainRules>, ApiError> {
     caller.require(Role::Operator)?;
-    let (at, ingress) = (place(&name, query)?, &context.services.ingress);
+    let (target, ingress) = (parse_target(&name, query)?, &context.services.ingress);
     let users = change::hash(body.users.take()).await?;
     let outdated = ingress.outdated(&*ingress.snapshot().await?);
     let decide = |rows: &IngressRows| {
-        authorize(&caller, rows, &at.name, false)?;
-        let old = stored(rows, &at);
+        authorize(&caller, rows, &target.name, false)?;
+        let old = stored(rows, &target);
         let new = change::apply(old.clone(), body, users)?;
         let entry = caller
-            .entry("domain-rules.change", format!("domain/{at}"))
-            .with(Some(audited(&old, &old)), Some(audited(&new, &old)));
+            .entry("domain-rules.change", format!("domain/{target}"))
+            .with(Some(audit_details(&old, &old)), Some(audit_details(&new, &old)));
         Ok::<_, ApiError>((vec![write(rows, &new, &outdated)?], Some(entry)))
     };
     ingress.update(decide).await?;
     let snapshot = ingress.snapshot().await?;
-    Ok(Json(with_warnings(ingress, &snapshot, &snapshot.rows.domains.claims(), &stored(&snapshot.rows, &at))))
+    Ok(Json(with_warnings(
+        ingress,
+        &snapshot,
+        &snapshot.rows.domains.claims(),
+        &stored(&snapshot.rows, &target),
+    )))
 }
 
 /// Removes the access rules of a name and path. For operators.
@@ -130,48 +142,53 @@ async fn remove(
     query: Parameters,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Operator)?;
-    let at = place(&name, query)?;
+    let target = parse_target(&name, query)?;
     let decide = |rows: &IngressRows| {
-        authorize(&caller, rows, &at.name, false)?;
-        let old = stored(rows, &at);
+        authorize(&caller, rows, &target.name, false)?;
+        let old = stored(rows, &target);
         if old.is_empty() {
-            return Err(ApiError::not_found(format!("{at} has no rules; see `muster domains rules list`")));
+            return Err(ApiError::not_found(format!(
+                "{target} has no rules; see `muster domains rules list`"
+            )));
         }
-        let entry =
-            caller.entry("domain-rules.remove", format!("domain/{at}")).with(Some(audited(&old, &old)), None);
-        Ok((vec![IngressWrite::Rules(Rules::none(&at))], Some(entry)))
+        let entry = caller
+            .entry("domain-rules.remove", format!("domain/{target}"))
+            .with(Some(audit_details(&old, &old)), None);
+        Ok((vec![IngressWrite::Rules(Rules::none(&target))], Some(entry)))
     };
     context.services.ingress.update(decide).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn place(name: &str, query: Parameters) -> Result<domain::Domain, ApiError> {
-    routes::parse(name, query.only(&["path"])?.get("path")).map_err(|why| ApiError::unprocessable(None, why))
+fn parse_target(name: &str, query: Parameters) -> Result<domain::Domain, ApiError> {
+    routes::parse(name, query.only(&["path"])?.get("path"))
+        .map_err(|reason| ApiError::unprocessable(None, reason))
 }
 
-fn stored(rows: &IngressRows, at: &domain::Domain) -> Rules {
-    let found = rows.rules.iter().find(|it| it.name == at.name && it.access.path == at.path);
-    found.cloned().unwrap_or_else(|| Rules::none(at))
+fn stored(rows: &IngressRows, target: &domain::Domain) -> Rules {
+    let found = rows.rules.iter().find(|it| it.name == target.name && it.access.path == target.path);
+    found.cloned().unwrap_or_else(|| Rules::none(target))
 }
 
-/// The first rule of a name is refused while it would take the name out of service on an `outdated` host.
+/// Builds the write for `new`. A name's first rule is rejected if it would take the name out of service on an
+/// `outdated` host.
 fn write(rows: &IngressRows, new: &Rules, outdated: &[String]) -> Result<IngressWrite, ApiError> {
     let others = rows.rules.iter().filter(|it| it.name == new.name && it.access.path != new.access.path);
     let is_new = !new.is_empty()
         && !rows.rules.iter().any(|it| it.name == new.name && it.access.path == new.access.path);
     if is_new && (others.count() >= MAX_RULES.0 || rows.rules.len() >= MAX_RULES.1) {
-        let why =
+        let reason =
             format!("at most {} paths of a name can have rules, and {} in all", MAX_RULES.0, MAX_RULES.1);
-        return Err(ApiError::unprocessable(None, why));
+        return Err(ApiError::unprocessable(None, reason));
     }
     let is_first = is_new && !rows.rules.iter().any(|it| name_covers(&it.name, &new.name));
-    match views::too_old(outdated).filter(|_| is_first) {
-        Some(why) => Err(ApiError::conflict(why)),
+    match views::outdated_warning(outdated).filter(|_| is_first) {
+        Some(reason) => Err(ApiError::conflict(reason)),
         None => Ok(IngressWrite::Rules(new.clone())),
     }
 }
 
-fn audited(rules: &Rules, old: &Rules) -> Value {
+fn audit_details(rules: &Rules, old: &Rules) -> Value {
     let users = rules.access.users.iter();
     let changed: Vec<_> =
         users.filter(|(name, hash)| old.access.users.get(*name) != Some(hash)).map(|it| it.0).collect();
@@ -183,8 +200,13 @@ fn audited(rules: &Rules, old: &Rules) -> Value {
 fn view(rules: &Rules) -> DomainRules {
     let AccessRules { path, redirect, allow, users, forward_auth, headers } = rules.access.clone();
     let mut view = DomainRules::default();
-    (view.name, view.path) = (rules.name.clone(), if path.is_empty() { "/".to_owned() } else { path });
-    (view.inherit, view.redirect, view.allow, view.headers) = (rules.inherit, redirect, allow, headers);
+    view.name = rules.name.clone();
+    view.path = if path.is_empty() { "/".to_owned() } else { path };
+    view.inherit = rules.inherit;
+    view.redirect = redirect;
+    view.allow = allow;
+    view.headers = headers;
+
     view.users = users.into_keys().collect();
     view.forward_auth = forward_auth.map(|it| ForwardAuth {
         address: format!("{}{}", it.name, it.target),
@@ -200,7 +222,7 @@ fn with_warnings(ingress: &Ingress, snapshot: &Snapshot, claims: &[Claim<'_>], r
         return view;
     }
     let (affected, warnings) = (affected(claims, &rules.name), &mut view.warnings);
-    warnings.extend(views::too_old(&ingress.outdated(snapshot)));
+    warnings.extend(views::outdated_warning(&ingress.outdated(snapshot)));
     let offline = snapshot.hosts.iter().filter(|it| !snapshot.is_reachable(&it.id));
     warnings.extend(
         offline.map(|it| format!("{} is offline, and keeps its last rules until it reconnects", it.name)),

@@ -12,11 +12,11 @@ use server_base::http::problem::ApiError;
 const STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 const MAX_PROXIES: usize = 256;
 
-fn invalid(field: &str, why: impl Into<String>) -> ApiError {
-    ApiError::unprocessable(Some(field.to_owned()), why)
+fn invalid(field: &str, reason: impl Into<String>) -> ApiError {
+    ApiError::unprocessable(Some(field.to_owned()), reason)
 }
 
-pub(super) fn changed(
+pub(super) fn apply_change(
     old: Settings,
     change: IngressChange,
     containers: Subnet,
@@ -37,10 +37,10 @@ pub(super) fn changed(
     }
     let overlaps = |range: &&String| range.parse::<Subnet>().is_ok_and(|it| it.overlaps(containers));
     if let Some(range) = new.trusted_proxies.iter().find(overlaps) {
-        let why = format!(
+        let reason = format!(
             "{range} overlaps the container range {containers}; give only the load balancers' addresses"
         );
-        return Err(invalid("trusted_proxies", why));
+        return Err(invalid("trusted_proxies", reason));
     }
     let email = &new.acme_email;
     let plausible = email.len() <= 254
@@ -53,7 +53,7 @@ pub(super) fn changed(
         return Err(invalid("acme_ca_pem", "the CA file contains a private key; give only certificates"));
     }
     if !new.acme_ca_pem.is_empty() {
-        ingress::certificate::roots(&new.acme_ca_pem).map_err(|why| invalid("acme_ca_pem", why))?;
+        ingress::certificate::roots(&new.acme_ca_pem).map_err(|reason| invalid("acme_ca_pem", reason))?;
     }
     Ok(new)
 }

@@ -1,4 +1,5 @@
-//! What the ingress hosts serve at one moment, and each host's part of it. Keys stay sealed until they are sent.
+//! A point-in-time view of what the ingress hosts serve, and each host's share of it. Keys stay sealed until they are
+//! sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -25,7 +26,7 @@ pub(crate) struct Snapshot {
     /// The ingress hosts; none while there is no domain.
     pub(super) hosts: Vec<Host>,
     pub(super) primary: Option<HostId>,
-    /// Before the mesh translates addresses for a particular host.
+    /// Routes before per-host mesh address translation.
     pub(super) routes: Vec<HttpRoute>,
     /// The names that each certificate is served for.
     served: BTreeMap<CertificateId, Vec<String>>,
@@ -45,7 +46,7 @@ pub(super) fn addresses(host: &Host) -> &[IpAddr] {
 }
 
 impl Snapshot {
-    /// Reads the store, after storing the certificate decisions that are due.
+    /// Builds a snapshot from the store, after persisting any certificate decisions that are due.
     pub(super) async fn build(
         store: &Store,
         sealer: &Sealer,
@@ -98,7 +99,7 @@ impl Snapshot {
         self.rows.certificates.iter().filter(|it| self.served.contains_key(&it.id))
     }
 
-    /// Those of them that the current CA issued.
+    /// The served certificates that the current CA issued.
     pub(super) fn renewable(&self) -> impl Iterator<Item = &model::hosting::ingress::Certificate> {
         self.served().filter(|it| it.acme_directory.as_ref() == Some(&self.rows.settings.acme_directory))
     }
@@ -112,7 +113,7 @@ impl Snapshot {
             || self.reachable.iter().any(|(host, was)| live.is_reachable(host) != *was)
     }
 
-    pub(super) fn serves_the_same(&self, other: &Self) -> bool {
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
         let exports = |it: &Self| scheduler::telemetry::exports(&it.rows.domains.projects, None, own_address);
         (&self.routes, &self.served, &self.rows.settings, &self.rows.orders)
             == (&other.routes, &other.served, &other.rows.settings, &other.rows.orders)
@@ -122,7 +123,13 @@ impl Snapshot {
     }
 
     /// Adds routes and certificates to the desired state of an ingress host.
-    pub(crate) fn fill(&self, host: &HostId, sealer: &Sealer, topology: &Topology, state: &mut DesiredState) {
+    pub(crate) fn add_to_desired_state(
+        &self,
+        host: &HostId,
+        sealer: &Sealer,
+        topology: &Topology,
+        state: &mut DesiredState,
+    ) {
         let Some(own) = self.hosts.iter().find(|it| it.id == *host) else { return };
         let settings = &self.rows.settings;
         // A host that has just reconnected may still be offline in this snapshot.
@@ -135,7 +142,7 @@ impl Snapshot {
             access_log: settings.access_log,
             trusted_proxies: settings.trusted_proxies.clone(),
             acme_thumbprint: self.account.as_ref().map(|it| it.thumbprint.clone()).unwrap_or_default(),
-            routes: scheduler::access::guard(
+            routes: scheduler::access::apply_rules(
                 routes.into_iter().map(|(_, route)| route).collect(),
                 &self.rows.rules,
             ),
@@ -161,12 +168,13 @@ impl Snapshot {
         Some((host, AcmeOrder { cert_id: id.clone(), name: order.name.clone(), replaces }))
     }
 
-    /// A host gets the account key only while it has orders. Those for DNS-01 stay with the server.
+    /// A host receives the account key only while it has orders. DNS-01 orders are handled by the server.
     fn acme(&self, host: &HostId, sealer: &Sealer) -> Option<Acme> {
         let by_http =
             |it: &&Order| self.rows.settings.dns.as_ref().is_none_or(|dns| dns.zone_of(&it.name).is_none());
         let attempts = self.rows.orders.iter().filter(by_http).filter_map(|it| self.attempt(it));
-        let orders: Vec<_> = attempts.filter(|(by, _)| *by == host).map(|(_, order)| order).collect();
+        let orders: Vec<_> =
+            attempts.filter(|(assigned, _)| *assigned == host).map(|(_, order)| order).collect();
         if orders.is_empty() { None } else { Some(Acme { orders, ..self.account(sealer)? }) }
     }
 

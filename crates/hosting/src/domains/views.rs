@@ -1,4 +1,4 @@
-//! Ingress state as the API shows it.
+//! Converts ingress state to API types.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use server_base::clock::{self, rfc3339};
 use super::snapshot::{Snapshot, addresses, own_address};
 use crate::live::LiveHosts;
 
-/// What to tell about hosts that predate access rules.
-pub(super) fn too_old(hosts: &[String]) -> Option<String> {
+/// Returns a warning about hosts that predate access rules.
+pub(super) fn outdated_warning(hosts: &[String]) -> Option<String> {
     (!hosts.is_empty()).then(|| {
         format!(
             "the ingress on {} is too old for access rules and answers 503 for names that have any; \
@@ -34,9 +34,9 @@ pub(super) fn domains(snapshot: &Snapshot, outdated: &[String]) -> Vec<Domain> {
 
 fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute, outdated: &[String]) -> Domain {
     let (spec, settings) = (claim.domain, &snapshot.rows.settings);
-    let (scheme, port, usual) =
+    let (scheme, port, default_port) =
         if spec.https { ("https", settings.https_port, 443) } else { ("http", settings.http_port, 80) };
-    let port = if port == usual { String::new() } else { format!(":{port}") };
+    let port = if port == default_port { String::new() } else { format!(":{port}") };
     let mut domain = Domain {
         name: spec.name.clone(),
         path: if spec.path.is_empty() { "/".to_owned() } else { spec.path.clone() },
@@ -58,7 +58,7 @@ fn domain(snapshot: &Snapshot, claim: &Claim<'_>, route: &HttpRoute, outdated: &
         add_certificate(snapshot, &mut domain);
     }
     if snapshot.rows.rules.iter().any(|it| name_covers(&it.name, &spec.name)) {
-        domain.error = too_old(outdated).or(domain.error);
+        domain.error = outdated_warning(outdated).or(domain.error);
     }
     if snapshot.primary.is_none() {
         domain.error = Some("no ingress host is online; see `muster ingress status`".to_owned());
@@ -115,21 +115,21 @@ pub(super) fn ingress(snapshot: &Snapshot, all: &[Host], live: &LiveHosts) -> In
     }
     let mut hosts = Vec::new();
     for host in scheduler::ingress::hosts(all) {
-        let look = live.look(&host.id);
-        for counted in look.metrics.iter().flat_map(|it| &it.ingress) {
-            let Some(sum) = traffic.get_mut(&counted.service_id) else { continue };
-            sum.requests = sum.requests.saturating_add(counted.requests);
-            sum.client_errors = sum.client_errors.saturating_add(counted.client_errors);
-            sum.errors = sum.errors.saturating_add(counted.errors);
+        let live_state = live.status(&host.id);
+        for counters in live_state.metrics.iter().flat_map(|it| &it.ingress) {
+            let Some(sum) = traffic.get_mut(&counters.service_id) else { continue };
+            sum.requests = sum.requests.saturating_add(counters.requests);
+            sum.client_errors = sum.client_errors.saturating_add(counters.client_errors);
+            sum.errors = sum.errors.saturating_add(counters.errors);
         }
-        let mut failed = look.items.iter().filter(|it| {
+        let mut failed = live_state.items.iter().filter(|it| {
             it.section == Section::Certificates || it.id.starts_with("ingress") || it.id == "netd"
         });
         hosts.push(IngressHost {
             id: host.id.to_string(),
             name: host.name.clone(),
             addresses: addresses(host).iter().map(ToString::to_string).collect(),
-            online: look.online,
+            online: live_state.online,
             primary: snapshot.primary.as_ref() == Some(&host.id),
             error: failed.find_map(|it| Some(format!("{}: {}", it.name, it.error.as_ref()?))),
         });

@@ -1,6 +1,6 @@
-//! How a machine gets the agent: a script that contains the server's authority and the hash of the agent for each
-//! processor, and the binaries themselves. The command that an operator pastes carries the hash of the script, so that
-//! nobody on the way can change any of it (JOIN-10).
+//! Agent installation: a script that embeds the server's CA certificate and the agent's hash for each architecture,
+//! plus the binaries. The join command includes the script's hash, so none of it can be tampered with in transit
+//! (JOIN-10).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,24 +10,23 @@ use std::sync::OnceLock;
 use model::hosting::Subnet;
 use sha2::{Digest, Sha256};
 
-/// The script, with gaps.
+/// The install script template.
 const SCRIPT: &str = include_str!("install.sh");
-/// Where the binaries lie in the data directory, as `muster-aarch64`.
+/// Subdirectory of the data directory that holds the binaries, named like `muster-aarch64`.
 const DIRECTORY: &str = "agents";
 
-/// The binaries that this server gives to machines.
+/// The agent binaries that this server distributes.
 #[derive(Debug)]
-pub(crate) struct Agents {
+pub(crate) struct AgentBinaries {
     directory: PathBuf,
-    /// What hosts are told that the addresses of all networks come from.
+    /// The address range from which hosts allocate container networks.
     networks: Subnet,
-    known: OnceLock<BTreeMap<String, AgentBinary>>,
+    binaries: OnceLock<BTreeMap<String, AgentBinary>>,
 }
 
-/// A binary for one processor.
+/// The agent binary for one architecture.
 #[derive(Debug, Clone)]
 pub(crate) struct AgentBinary {
-    /// Where it lies.
     pub(crate) path: PathBuf,
     /// SHA-256 in hexadecimal.
     pub(crate) sha256: String,
@@ -35,15 +34,15 @@ pub(crate) struct AgentBinary {
     pub(crate) size: u64,
 }
 
-impl Agents {
-    /// Those of a data directory, and this program itself for its own processor.
+impl AgentBinaries {
+    /// Uses the binaries in `data_dir`, plus the running executable for its own architecture.
     pub(crate) fn new(data_dir: &Path, networks: Subnet) -> Self {
-        Self { directory: data_dir.join(DIRECTORY), networks, known: OnceLock::new() }
+        Self { directory: data_dir.join(DIRECTORY), networks, binaries: OnceLock::new() }
     }
 
-    /// All of them, by processor. Reads and hashes them the first time: call it on a blocking thread.
+    /// Returns all binaries by architecture. The first call reads and hashes them, so call it on a blocking thread.
     pub(crate) fn all(&self) -> &BTreeMap<String, AgentBinary> {
-        self.known.get_or_init(|| {
+        self.binaries.get_or_init(|| {
             let mut all = BTreeMap::new();
             // Hosts run Linux, so a server on another system cannot offer its own binary.
             if cfg!(target_os = "linux")
@@ -62,8 +61,8 @@ impl Agents {
         })
     }
 
-    /// The script for this server.
-    pub(crate) fn script(&self, url: &str, authority_pem: Option<&str>) -> String {
+    /// Renders the install script for this server.
+    pub(crate) fn script(&self, url: &str, ca_pem: Option<&str>) -> String {
         let hashes: String = self
             .all()
             .iter()
@@ -71,14 +70,15 @@ impl Agents {
             .collect();
         SCRIPT
             .replace("@URL@", url)
-            .replace("@AUTHORITY@", authority_pem.unwrap_or_default().trim_end())
+            .replace("@AUTHORITY@", ca_pem.unwrap_or_default().trim_end())
             .replace("@NETWORKS@", &self.networks.to_string())
             .replace("@HASHES@", hashes.trim_end())
     }
 
-    /// What is pasted on a machine. `secure`: the script comes over TLS, whose certificate is not known there yet.
-    pub(crate) fn command(&self, url: &str, authority_pem: Option<&str>, token: &str) -> String {
-        let hash = hex::encode(Sha256::digest(self.script(url, authority_pem).as_bytes()));
+    /// Returns the join command to run on a machine. Over HTTPS it skips certificate verification, because the machine
+    /// does not trust the server's CA yet; the script's hash protects it instead.
+    pub(crate) fn command(&self, url: &str, ca_pem: Option<&str>, token: &str) -> String {
+        let hash = hex::encode(Sha256::digest(self.script(url, ca_pem).as_bytes()));
         let insecure = if url.starts_with("https://") { "k" } else { "" };
         format!(
             "curl -fsS{insecure} {url}{INSTALL_PATH} -o muster-join.sh && \
@@ -87,7 +87,7 @@ impl Agents {
     }
 }
 
-/// Where the script is served.
+/// URL path of the install script.
 pub(crate) const INSTALL_PATH: &str = "/api/agent/v1/install.sh";
 
 fn read(path: &Path) -> io::Result<AgentBinary> {
@@ -108,12 +108,12 @@ fn read(path: &Path) -> io::Result<AgentBinary> {
 
 #[cfg(test)]
 mod tests {
-    use super::Agents;
+    use super::AgentBinaries;
 
     #[test]
-    fn a_machine_is_told_which_addresses_the_server_makes_networks_of() {
+    fn script_contains_the_network_range() {
         let folder = tempfile::tempdir().unwrap();
-        let agents = Agents::new(folder.path(), "10.64.0.0/12".parse().unwrap());
+        let agents = AgentBinaries::new(folder.path(), "10.64.0.0/12".parse().unwrap());
         let script = agents.script("https://muster.example.org:5050", None);
         assert!(
             script.contains(

@@ -1,4 +1,4 @@
-//! One connection of a host: the task that carries its bytes, and carries out what `host_proto`'s session decides.
+//! The task for one host connection: performs socket I/O and executes the outputs of the `host_proto` session.
 
 mod admit;
 mod socket;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use host_proto::id::HostId;
 use host_proto::message::{CloseCode, DockerFacts, ErrorCode, ErrorMessage, Intervals};
-use host_proto::server::{Input, Output, Pace, Plan, Session, Settings};
+use host_proto::server::{HostRateLimiter, Input, Output, Plan, Session, Settings};
 use host_proto::{Frame, Moment, Secret, ToAgent, ToServer};
 use model::{TokenHash, UnixMillis};
 use server_base::clock;
@@ -19,34 +19,34 @@ use store::{HostLink, StoreError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use crate::live::{Errand, Heard, LinkStart, Tasks};
+use crate::live::{LastSeen, LinkCommand, LinkReceivers, LinkStart};
 use crate::services::Services;
 
-pub(crate) use socket::{Answer, Socket, accept};
+pub(crate) use socket::{Socket, SocketEvent, accept};
 
-/// Hosts that a server which stops sends away come back within this time (R17).
-const SPREAD: Duration = Duration::from_secs(30);
-/// When the database fails, the state is worked out again after so long.
-const RETRY: Duration = Duration::from_secs(2);
+/// On server shutdown, hosts reconnect at a random time within this window (R17).
+const RECONNECT_SPREAD: Duration = Duration::from_secs(30);
+/// Delay before recomputing the desired state after a database error.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-static CONNECTIONS: AtomicU64 = AtomicU64::new(1);
+static NEXT_CONNECTION_NUMBER: AtomicU64 = AtomicU64::new(1);
 
-/// Who connects, as the token and the socket say.
-pub(crate) struct Arrival {
+/// The connecting host, as identified by its token and socket address.
+pub(crate) struct HostPeer {
     pub(crate) link: HostLink,
     pub(crate) token: TokenHash,
     pub(crate) address: IpAddr,
 }
 
-/// Serves a connection to its end.
+/// Serves a connection until it closes.
 pub(crate) async fn serve(
     services: Arc<Services>,
-    arrival: Arrival,
+    peer: HostPeer,
     socket: Socket,
     stopping: watch::Receiver<bool>,
 ) {
-    let id = arrival.link.host.id.clone();
-    let number = CONNECTIONS.fetch_add(1, Ordering::Relaxed);
+    let id = peer.link.host.id.clone();
+    let number = NEXT_CONNECTION_NUMBER.fetch_add(1, Ordering::Relaxed);
     let started = Instant::now();
     let dead_ms = u64::try_from(services.live.timers.offline_after.as_millis()).unwrap_or(u64::MAX);
     let intervals = Intervals {
@@ -59,32 +59,36 @@ pub(crate) async fn serve(
     let mut connection = Connection {
         services: services.clone(),
         id: id.clone(),
-        arrival,
+        peer,
         number,
         started,
-        silent_since: started,
-        heard: Heard::new(clock::now()),
+        last_activity: started,
+        last_seen: LastSeen::new(clock::now()),
         session,
         socket,
-        pace: Pace::of_messages(Moment(0)),
+        rate_limiter: HostRateLimiter::for_messages(Moment(0)),
         cost: 0,
         tasks: None,
         epoch_due: false,
-        asked: Vec::new(),
-        retry: None,
+        subscribers: Vec::new(),
+        retry_at: None,
         needs_resync: false,
-        offered: None,
+        offered_token: None,
     };
     connection.run(stopping).await;
-    let silent_since = connection.silent_since;
+    let silent_since = connection.last_activity;
     if connection.tasks.is_none() {
         return;
     }
-    // A server that stops waits for the end of its connections before it closes the database, and no longer.
-    let _ = services.store.hosts_seen(vec![(id.clone(), connection.heard.at())]).await;
-    if services.live.end(&id, number, silent_since) {
-        tracing::info!(host = %id, "host {} disconnected", connection.arrival.link.host.name);
-        crate::live::tell_of_silence(&services.hub, &id, silent_since + services.live.timers.offline_after);
+    // On shutdown, the server keeps the database open only until its connections have ended.
+    let _ = services.store.set_hosts_last_seen(vec![(id.clone(), connection.last_seen.at())]).await;
+    if services.live.unregister_connection(&id, number, silent_since) {
+        tracing::info!(host = %id, "host {} disconnected", connection.peer.link.host.name);
+        crate::live::notify_now_and_when_offline(
+            &services.hub,
+            &id,
+            silent_since + services.live.timers.offline_after,
+        );
     }
 }
 
@@ -97,37 +101,37 @@ fn features() -> Vec<String> {
 struct Connection {
     services: Arc<Services>,
     id: HostId,
-    arrival: Arrival,
+    peer: HostPeer,
     number: u64,
     started: Instant,
-    /// When it last said anything; its end counts too, unless nobody heard of it.
-    silent_since: Instant,
-    heard: Heard,
+    /// Time of the last activity. A close counts as activity; a timeout does not.
+    last_activity: Instant,
+    last_seen: LastSeen,
     session: Session,
     socket: Socket,
-    /// A host that says more than a host has to say is read more slowly: nothing is lost, and others are not held up.
-    pace: Pace,
-    /// What the message that is looked at counts for.
+    /// Rate limiter. A host that exceeds it is read more slowly, so nothing is lost and other hosts are not delayed.
+    rate_limiter: HostRateLimiter,
+    /// Rate-limit cost of the message being handled.
     cost: u32,
-    /// There once the host is admitted.
-    tasks: Option<Tasks>,
-    /// Who waits for answers to what was asked.
-    asked: Vec<mpsc::Sender<ToServer>>,
-    /// The host knows of more than the database: before anything is worked out, it begins a history of its own.
+    /// Set once the host is admitted.
+    tasks: Option<LinkReceivers>,
+    /// Subscribers waiting for responses to requests.
+    subscribers: Vec<mpsc::Sender<ToServer>>,
+    /// The host is ahead of the database, so a new epoch must start before the desired state is computed.
     epoch_due: bool,
-    /// When the state is worked out again after a failure.
-    retry: Option<Instant>,
+    /// When to recompute the desired state after a failure.
+    retry_at: Option<Instant>,
     /// A state report could not be stored. Hosts report only changes, so it will not arrive again by itself.
     needs_resync: bool,
-    /// The token that is on its way to the host.
-    offered: Option<TokenHash>,
+    /// The rotated token that the host has not confirmed yet.
+    offered_token: Option<TokenHash>,
 }
 
 enum Event {
     Text(String),
-    Heard,
-    Gone,
-    Errand(Errand),
+    Activity,
+    Closed,
+    Command(LinkCommand),
     Changed,
     Timer,
     Stop,
@@ -139,37 +143,37 @@ impl Connection {
     }
 
     fn name(&self) -> &str {
-        &self.arrival.link.host.name
+        &self.peer.link.host.name
     }
 
     async fn run(&mut self, mut stopping: watch::Receiver<bool>) {
-        let mut told = false;
+        let mut stop_sent = false;
         loop {
-            if self.carry_out().await.is_err() {
+            if self.process_outputs().await.is_err() {
                 return;
             }
-            let event = self.next(&mut stopping, told).await;
+            let event = self.next(&mut stopping, stop_sent).await;
             let now = self.now();
-            if matches!(event, Event::Text(_) | Event::Heard | Event::Gone) {
-                self.silent_since = Instant::now();
-                self.heard.note(clock::now());
+            if matches!(event, Event::Text(_) | Event::Activity | Event::Closed) {
+                self.last_activity = Instant::now();
+                self.last_seen.record(clock::now());
             }
             match event {
                 Event::Text(text) => {
-                    self.cost = Pace::cost(text.len());
-                    self.pace.take(now, self.cost);
+                    self.cost = HostRateLimiter::cost(text.len());
+                    self.rate_limiter.take(now, self.cost);
                     self.session.handle(now, Input::Text(text));
                 }
-                Event::Heard => {
-                    self.pace.take(now, 1);
-                    self.session.handle(now, Input::Heard);
+                Event::Activity => {
+                    self.rate_limiter.take(now, 1);
+                    self.session.handle(now, Input::Activity);
                 }
-                Event::Gone => return,
-                Event::Errand(errand) => self.on_errand(errand),
+                Event::Closed => return,
+                Event::Command(command) => self.on_command(command),
                 Event::Changed => self.session.handle(now, Input::Changed),
                 Event::Timer => {
-                    if self.retry.is_some_and(|at| at <= Instant::now()) {
-                        self.retry = None;
+                    if self.retry_at.is_some_and(|at| at <= Instant::now()) {
+                        self.retry_at = None;
                         self.session.handle(now, Input::Changed);
                         if self.needs_resync {
                             Box::pin(self.resync()).await;
@@ -178,70 +182,70 @@ impl Connection {
                     self.session.handle(now, Input::Timer);
                 }
                 Event::Stop => {
-                    told = true;
-                    self.goodbye("the server stops", SPREAD);
+                    stop_sent = true;
+                    self.goodbye("the server stops", RECONNECT_SPREAD);
                 }
             }
         }
     }
 
-    async fn next(&mut self, stopping: &mut watch::Receiver<bool>, told: bool) -> Event {
+    async fn next(&mut self, stopping: &mut watch::Receiver<bool>, stop_sent: bool) -> Event {
         let instant = |at: Moment| self.started + Duration::from_millis(at.0);
-        let pause = Some(self.pace.ready_at()).filter(|at| *at > self.now());
-        let deadlines = [self.session.poll_timeout().map(instant), pause.map(instant), self.retry];
+        let pause = Some(self.rate_limiter.ready_at()).filter(|at| *at > self.now());
+        let deadlines = [self.session.poll_timeout().map(instant), pause.map(instant), self.retry_at];
         let deadline = deadlines.into_iter().flatten().min();
         let task = async {
-            let Some(Tasks { errands, changed }) = &mut self.tasks else {
+            let Some(LinkReceivers { commands, changed }) = &mut self.tasks else {
                 return std::future::pending().await;
             };
             tokio::select! {
-                errand = errands.recv() => errand.map_or(Event::Gone, Event::Errand),
+                errand = commands.recv() => errand.map_or(Event::Closed, Event::Command),
                 () = changed.notified() => Event::Changed,
             }
         };
         tokio::select! {
             answer = self.socket.next(), if pause.is_none() => match answer {
-                Answer::Text(text) => Event::Text(text),
-                Answer::Other => Event::Heard,
-                Answer::End => Event::Gone,
+                SocketEvent::Text(text) => Event::Text(text),
+                SocketEvent::Other => Event::Activity,
+                SocketEvent::Closed => Event::Closed,
             },
             event = task => event,
             () = sleep_until(deadline) => Event::Timer,
-            () = stopped(stopping), if !told => Event::Stop,
+            () = stopped(stopping), if !stop_sent => Event::Stop,
         }
     }
 
-    fn on_errand(&mut self, errand: Errand) {
+    fn on_command(&mut self, command: LinkCommand) {
         let now = self.now();
-        match errand {
-            Errand::Ask(frame, answers) => {
-                self.asked.retain(|asked| !asked.is_closed());
-                self.asked.extend(answers);
+        match command {
+            LinkCommand::Request(frame, responses) => {
+                self.subscribers.retain(|subscriber| !subscriber.is_closed());
+                self.subscribers.extend(responses);
                 self.session.handle(now, Input::Send(frame));
             }
-            Errand::OpenStream(mut message, answer) => {
+            LinkCommand::OpenStream(mut message, reply) => {
                 let stream = self.socket.streams.open();
                 match (&stream, message.as_mut()) {
                     (Ok(stream), ToAgent::ExecOpen(open)) => open.stream_id = stream.id(),
                     (Ok(stream), ToAgent::TcpOpen(open)) => open.stream_id = stream.id(),
-                    _ => return drop(answer.send(stream)),
+                    _ => return drop(reply.send(stream)),
                 }
-                if answer.send(stream).is_ok() {
-                    self.session.handle(now, Input::Send(Box::new(Frame::plain(*message))));
+                if reply.send(stream).is_ok() {
+                    self.session.handle(now, Input::Send(Box::new(Frame::notification(*message))));
                 }
             }
-            Errand::Probe(answer) => {
-                self.socket.probes.push(answer);
+            LinkCommand::Probe(reply) => {
+                self.socket.probes.push(reply);
                 self.session.handle(now, Input::Probe);
             }
-            Errand::Replaced => self.session.handle(now, Input::Replaced),
-            Errand::Removed(reason) => self.session.handle(now, Input::Removed { reason }),
+            LinkCommand::Replaced => self.session.handle(now, Input::Replaced),
+            LinkCommand::Removed(reason) => self.session.handle(now, Input::Removed { reason }),
         }
     }
 
-    /// Does what the session wants; an error ends the connection. What happens seldom gets its memory when it does: every
-    /// connection holds what the largest of its futures needs.
-    async fn carry_out(&mut self) -> Result<(), End> {
+    /// Executes the session's pending outputs; an error ends the connection. Futures for rare outputs are boxed,
+    /// because every connection otherwise holds the memory of its largest future.
+    async fn process_outputs(&mut self) -> Result<(), ConnectionEnded> {
         while let Some(output) = self.session.poll_output() {
             match output {
                 Output::Send(text) => {
@@ -252,7 +256,7 @@ impl Connection {
                 Output::Ping => self.socket.ping().await?,
                 Output::Close { code, reason } => {
                     self.socket.close(code.number(), &reason).await;
-                    return Err(End);
+                    return Err(ConnectionEnded);
                 }
                 Output::Hello(hello) => Box::pin(self.on_hello(*hello)).await,
                 Output::StoreIsBehind { applied } => {
@@ -265,12 +269,12 @@ impl Connection {
                 Output::Plan(plan) => Box::pin(self.plan(plan)).await,
                 Output::Message(frame) => Box::pin(self.on_message(*frame)).await,
                 Output::RotateToken => Box::pin(self.rotate()).await,
-                Output::TokenRotated => Box::pin(self.rotated()).await,
+                Output::TokenRotated => Box::pin(self.confirm_rotation()).await,
                 Output::TokenNotRotated { error } => {
                     self.services.alert(&self.id, format!("cannot rotate its token: {error}"));
                 }
                 Output::Degraded(degraded) => {
-                    self.services.live.with(&self.id, |entry| entry.known.degraded = degraded);
+                    self.services.live.with(&self.id, |entry| entry.state.degraded = degraded);
                     self.services.hub.hosts_changed([self.id.to_string()]);
                 }
                 Output::Probed { alive } => {
@@ -290,14 +294,14 @@ impl Connection {
         Ok(())
     }
 
-    /// Works out what the host should run and gives it a number.
+    /// Computes the host's desired state and assigns it a generation.
     async fn plan(&mut self, plan: Plan) {
         let input = match self.desired(plan).await {
             Ok(Some(state)) => Input::Desired(Box::new(state)),
             Ok(None) => Input::NoState,
             Err(error) => {
-                self.failed(&error);
-                self.retry = Some(Instant::now() + RETRY);
+                self.log_store_error(&error);
+                self.retry_at = Some(Instant::now() + RETRY_DELAY);
                 Input::NoState
             }
         };
@@ -310,26 +314,30 @@ impl Connection {
             self.services.begin_epoch(&self.id).await?;
             self.epoch_due = false;
         }
-        let Some((mut state, ways)) = self.services.desired(&self.id).await? else { return Ok(None) };
-        if !plan.first && !self.session.is_news(&state) {
-            self.services.told_the_same(&self.id, self.number, ways).await?;
+        let Some((mut state, routes)) = self.services.load_desired_state(&self.id).await? else {
+            return Ok(None);
+        };
+        if !plan.first && !self.session.would_send(&state) {
+            self.services.handle_unchanged_state(&self.id, self.number, routes).await?;
             return Ok(None);
         }
         state.generation = self.services.store.raise_generation(self.id.clone(), plan.above).await?;
-        let is_newest = self.services.live.sends(&self.id, self.number, &state, ways);
+        let is_newest = self.services.live.record_sent(&self.id, self.number, &state, routes);
         Ok(is_newest.then_some(state))
     }
 
     async fn on_message(&mut self, frame: Frame<ToServer>) {
         let services = self.services.clone();
-        // What a host said before it connected anew is older than what its hello said since.
-        if services.live.of_newest(&self.id, self.number, |_| ()).is_none() {
+        // Ignore messages from a superseded connection: they are older than the new connection's hello.
+        if services.live.with_current_connection(&self.id, self.number, |_| ()).is_none() {
             return;
         }
         let is_state = matches!(frame.body, ToServer::StateApplied(_) | ToServer::ReplicaStatus(_));
-        let heard = match frame.body {
-            ToServer::StateApplied(applied) => services.heard_applied(&self.id, &applied).await,
-            ToServer::ReplicaStatus(status) => services.heard_replicas(&self.id, &status.replicas).await,
+        let result = match frame.body {
+            ToServer::StateApplied(applied) => services.handle_state_applied(&self.id, &applied).await,
+            ToServer::ReplicaStatus(status) => {
+                services.handle_replica_reports(&self.id, &status.replicas).await
+            }
             ToServer::CertIssued(issued) => services.ingress.handle_result(&self.id, Ok(issued)).await,
             ToServer::CertFailed(failed) => services.ingress.handle_result(&self.id, Err(failed)).await,
             ToServer::IngressStatus(status) => {
@@ -338,13 +346,13 @@ impl Connection {
             }
             ToServer::BuildLog(log) | ToServer::JobLog(log) => {
                 let stored = services.handle_task_log(&self.id, log).await;
-                stored.map(|is_new| self.pace.give_back(if is_new { self.cost } else { 0 }))
+                stored.map(|is_new| self.rate_limiter.refund(if is_new { self.cost } else { 0 }))
             }
             ToServer::BuildResult(result) | ToServer::JobResult(result) => {
                 services.handle_task_result(&self.id, result).await
             }
-            ToServer::Metrics(metrics) => services.heard_metrics(&self.id, *metrics).await,
-            ToServer::HostLogsTail(tail) => services.heard_log(&self.id, tail).await,
+            ToServer::Metrics(metrics) => services.handle_metrics(&self.id, *metrics).await,
+            ToServer::HostLogsTail(tail) => services.handle_host_log(&self.id, tail).await,
             body @ (ToServer::LogsResult(_)
             | ToServer::LogLines(_)
             | ToServer::LogsEnded(_)
@@ -352,26 +360,30 @@ impl Connection {
             | ToServer::UpgradeStatus(_)
             | ToServer::ImageChecked(_)
             | ToServer::Error(_)) => {
-                self.asked.retain(|asked| !asked.is_closed());
-                // Whoever reads too slowly loses lines; the reader is told by a gap in the numbers.
-                let taken = self.asked.iter().filter(|asked| asked.try_send(body.clone()).is_ok()).count();
-                if taken > 0 && matches!(body, ToServer::LogsResult(_) | ToServer::LogLines(_)) {
-                    self.pace.give_back(self.cost);
+                self.subscribers.retain(|subscriber| !subscriber.is_closed());
+                // A slow subscriber loses lines, and detects this from a gap in the sequence numbers.
+                let delivered = self
+                    .subscribers
+                    .iter()
+                    .filter(|subscriber| subscriber.try_send(body.clone()).is_ok())
+                    .count();
+                if delivered > 0 && matches!(body, ToServer::LogsResult(_) | ToServer::LogLines(_)) {
+                    self.rate_limiter.refund(self.cost);
                 }
                 Ok(())
             }
-            // The session's own.
+            // Handled by the session.
             ToServer::Hello(_)
             | ToServer::Ping(_)
             | ToServer::Pong(_)
             | ToServer::Goodbye(_)
             | ToServer::TokenRotated(_) => Ok(()),
         };
-        if let Err(error) = heard {
-            self.failed(&error);
+        if let Err(error) = result {
+            self.log_store_error(&error);
             if is_state {
                 self.needs_resync = true;
-                self.retry = self.retry.or(Some(Instant::now() + RETRY));
+                self.retry_at = self.retry_at.or(Some(Instant::now() + RETRY_DELAY));
             }
         }
     }
@@ -379,11 +391,11 @@ impl Connection {
     /// Makes the host reconnect, so that its hello reports everything. Admission needs a writable database, so the
     /// connection stays open until a write succeeds.
     async fn resync(&mut self) {
-        let seen = vec![(self.id.clone(), self.heard.at())];
-        if self.services.store.hosts_seen(seen).await.is_ok() {
-            self.goodbye("the server could not store a report", RETRY);
+        let seen = vec![(self.id.clone(), self.last_seen.at())];
+        if self.services.store.set_hosts_last_seen(seen).await.is_ok() {
+            self.goodbye("the server could not store a report", RETRY_DELAY);
         } else {
-            self.retry = Some(Instant::now() + RETRY);
+            self.retry_at = Some(Instant::now() + RETRY_DELAY);
         }
     }
 
@@ -393,25 +405,25 @@ impl Connection {
         let hash = TokenHash::of(&text);
         match self.services.store.offer_host_token(self.id.clone(), hash, clock::now()).await {
             Ok(()) => {
-                self.offered = Some(hash);
+                self.offered_token = Some(hash);
                 let now = self.now();
                 self.session.handle(now, Input::Rotate(Secret::new(text)));
             }
-            Err(error) => self.failed(&error),
+            Err(error) => self.log_store_error(&error),
         }
     }
 
-    async fn rotated(&mut self) {
-        let Some(token) = self.offered.take() else { return };
+    async fn confirm_rotation(&mut self) {
+        let Some(token) = self.offered_token.take() else { return };
         let now = clock::now();
         let until = now.after(host_proto::limits::TOKEN_GRACE);
         match self.services.store.confirm_host_token(self.id.clone(), token, now, until).await {
             Ok(_) => tracing::info!(host = %self.id, "rotated the token of host {}", self.name()),
-            Err(error) => self.failed(&error),
+            Err(error) => self.log_store_error(&error),
         }
     }
 
-    fn failed(&self, error: &StoreError) {
+    fn log_store_error(&self, error: &StoreError) {
         let error: &dyn std::error::Error = error;
         tracing::error!(error, host = %self.id, "cannot store the report or load the desired state of \
              host {}", self.name());
@@ -430,7 +442,7 @@ impl Connection {
         self.session.handle(now, Input::Goodbye { reason: reason.to_owned(), reconnect_after });
     }
 
-    fn busy(&mut self, text: &str) {
+    fn refuse_busy(&mut self, text: &str) {
         let error = ErrorMessage {
             code: ErrorCode::Internal,
             message: text.to_owned(),
@@ -444,23 +456,23 @@ impl Connection {
         LinkStart {
             number: self.number,
             connected_at,
-            heard: self.heard.clone(),
-            address: self.arrival.address,
+            last_seen: self.last_seen.clone(),
+            address: self.peer.address,
             engine,
         }
     }
 }
 
-/// The connection is over.
-struct End;
+/// The connection has ended.
+struct ConnectionEnded;
 
-impl From<socket::Broken> for End {
-    fn from(_: socket::Broken) -> Self {
+impl From<socket::SendFailed> for ConnectionEnded {
+    fn from(_: socket::SendFailed) -> Self {
         Self
     }
 }
 
-/// A host token of random bytes.
+/// Formats random bytes as a host token.
 pub(crate) fn host_token(random: &[u8; 32]) -> String {
     format!("mst_host_{}", hex::encode(random))
 }

@@ -5,7 +5,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use model::Role;
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 use model::service::image_update::Check;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
@@ -18,7 +18,7 @@ use super::{ACTION, message, tracked};
 use crate::context::Context;
 use crate::context::scope::require_confined;
 use crate::services::routes::services::require_own_hosts;
-use crate::services::routes::{begun, find};
+use crate::services::routes::{deployment_response, find};
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(list, update)).routes(routes!(check))
@@ -48,7 +48,8 @@ async fn check(
 ) -> Result<Json<ImageUpdateList>, ApiError> {
     caller.require(Role::Operator)?;
     let world = find(&context, &project).await?;
-    // The deployment could pull a newer image than this check finds, which would then pass for an update.
+    // The deployment could pull a newer image than this check finds, and the older digest would then look like an
+    // update.
     if let Some(deployment) = &world.deployment {
         return Err(ApiError::conflict(format!(
             "deployment {} is in progress; check again when it has finished",
@@ -82,25 +83,29 @@ async fn update(
             "that update is not available for {name:.100}; check the images again"
         )));
     }
-    let mut outline = context.services.plan_image_update(&world, &chosen).await?;
-    outline.refusals.append(&mut outline.destructive);
-    require_own_hosts(&context, &caller, &outline).await?;
+    let mut plan = context.services.plan_image_update(&world, &chosen).await?;
+    plan.refusals.append(&mut plan.destructive);
+    require_own_hosts(&context, &caller, &plan).await?;
     let entry = caller.entry(ACTION, format!("project/{}", world.project.name));
-    begun(
+    deployment_response(
         &context,
-        context.services.begin_outlined(&outline, &caller.name(), &message(&outline), &entry).await?,
+        context.services.start_planned(&plan, &caller.name(), &message(&plan), &entry).await?,
     )
     .await
 }
 
-fn view(world: &ProjectWorld, checks: &[Check]) -> Json<ImageUpdateList> {
+fn view(world: &ProjectSnapshot, checks: &[Check]) -> Json<ImageUpdateList> {
     let mut list = ImageUpdateList::default();
     for (service, it) in tracked(world, checks) {
         let (mut out, spec) = (ImageUpdate::default(), &it.release.spec);
-        (out.service, out.image) = (service.name.clone(), spec.container.image.short());
-        (out.action, out.state) = (spec.image_updates.action.into(), it.state().into());
-        (out.running, out.available) = (it.running().cloned(), it.available().cloned());
-        out.error = it.check.and_then(|it| it.found.clone().err());
+        out.service = service.name.clone();
+        out.image = spec.container.image.short();
+        out.action = spec.image_updates.action.into();
+        out.state = it.state().into();
+        out.running = it.running().cloned();
+        out.available = it.available().cloned();
+
+        out.error = it.check.and_then(|it| it.result.clone().err());
         out.checked_at = it.check.map(|it| rfc3339(it.at));
         list.items.push(out);
     }

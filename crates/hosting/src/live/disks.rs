@@ -1,15 +1,15 @@
-//! A host's file systems: the one that holds its images, and those that are nearly full.
+//! Host disk usage: finds the image file system and those that are nearly full.
 
 use std::path::Path;
 
 use host_proto::message::{DiskMetrics, DockerFacts, Facts, Metrics};
 
-/// A disk with less than this share free is a problem…
-const FREE_PERCENT: u64 = 10;
-/// …if it also has less than this in bytes: a tenth of a large disk is plenty.
-const FREE_BYTES: u64 = 5 << 30;
+/// A disk is reported as nearly full if it has less than this percentage free, and less than `MIN_FREE_BYTES`.
+const MIN_FREE_PERCENT: u64 = 10;
+/// Absolute threshold, because a tenth of a large disk is still plenty.
+const MIN_FREE_BYTES: u64 = 5 << 30;
 
-/// As last measured, or else as the host described them when it connected.
+/// Returns the latest disk metrics, or the facts reported at connection if there are none.
 pub(crate) fn latest(facts: &Facts, metrics: Option<&Metrics>) -> Vec<DiskMetrics> {
     let measured = metrics.map(|it| it.host.disk.clone()).filter(|it| !it.is_empty());
     measured.unwrap_or_else(|| {
@@ -23,8 +23,8 @@ pub(crate) fn latest(facts: &Facts, metrics: Option<&Metrics>) -> Vec<DiskMetric
     })
 }
 
-/// The one that holds the engine's images, or the largest if that is unknown.
-pub(crate) fn of_images<'a>(
+/// Returns the disk that holds the engine's images, or the largest if that is unknown.
+pub(crate) fn image_disk<'a>(
     disks: &'a [DiskMetrics],
     engine: Option<&DockerFacts>,
 ) -> Option<&'a DiskMetrics> {
@@ -33,14 +33,15 @@ pub(crate) fn of_images<'a>(
     holding.or_else(|| disks.iter().max_by_key(|it| it.total_bytes))
 }
 
-/// A line for each one that is nearly out of space or of inodes.
+/// Returns a message for each disk that is nearly out of space or inodes.
 pub(crate) fn problems(disks: &[DiskMetrics]) -> Vec<String> {
-    let is_low =
-        |free: u64, total| free.saturating_mul(100).checked_div(total).is_some_and(|it| it < FREE_PERCENT);
+    let is_low = |free: u64, total| {
+        free.saturating_mul(100).checked_div(total).is_some_and(|it| it < MIN_FREE_PERCENT)
+    };
     let problem = |disk: &DiskMetrics| {
         #[expect(clippy::cast_precision_loss, reason = "one digit after the point is shown")]
         let gibibytes = disk.free_bytes as f64 / f64::from(1 << 30);
-        if is_low(disk.free_bytes, disk.total_bytes) && disk.free_bytes < FREE_BYTES {
+        if is_low(disk.free_bytes, disk.total_bytes) && disk.free_bytes < MIN_FREE_BYTES {
             return Some(format!("only {gibibytes:.1} GiB of {} is free", disk.mount));
         }
         is_low(disk.inodes_free, disk.inodes_total).then(|| format!("{} is nearly out of inodes", disk.mount))

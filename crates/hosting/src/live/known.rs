@@ -1,128 +1,129 @@
-//! What is known of a host while the server runs: what it was asked, what it said, and what follows from both. No clock and
-//! no lock here.
+//! Tracks the last desired state sent to a host and the host's reports, and derives their consequences. Uses no clocks
+//! or locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use host_proto::desired::{DesiredState, Section, Volume, VolumeState};
-use host_proto::generation::Mark;
+use host_proto::generation::StateVersion;
 use host_proto::id::{ReplicaId, VolumeId};
 use host_proto::inventory::Inventory;
 use host_proto::limits::MAX_REPLICAS;
-use host_proto::message::{DockerFacts, Hello, LeftVolume, Metrics, StateApplied};
+use host_proto::message::{DockerFacts, Hello, Metrics, OrphanedVolume, StateApplied};
 use host_proto::report::{ItemResult, ItemState, Outcome, ReplicaReport, ReplicaState};
 use model::UnixMillis;
 use model::hosting::{Phase, Subnet};
-use scheduler::{Closed, Drained, Routes, Taken};
+use scheduler::{Drained, IsolatedNetworks, OccupiedSubnet, Routes};
 
-/// The host's own replicas, as they are meant.
-pub(crate) type Own = BTreeMap<ReplicaId, Phase>;
+/// The replicas assigned to a host, with their desired phases.
+pub(crate) type AssignedReplicas = BTreeMap<ReplicaId, Phase>;
 
-/// What is known of a host.
+/// In-memory state of one host.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Known {
-    /// Items that did not simply succeed.
+pub(crate) struct HostTracker {
+    /// Items that are not in the `Applied` state.
     pub(crate) items: Vec<ItemResult>,
     pub(crate) outcome: Option<Outcome>,
-    /// The state that it said last is applied.
-    applied: Option<Mark>,
-    /// The state that was sent last.
-    asked: Asked,
-    /// What it said of that.
-    answer: Option<Answer>,
-    /// The routes of the state that was applied last, and where they lead.
+    /// The state that the host last reported as applied.
+    applied: Option<StateVersion>,
+    /// The last state sent.
+    sent: SentState,
+    /// The host's acknowledgement of `sent`.
+    ack: Option<StateAck>,
+    /// The routes of the last applied state, with their upstreams.
     pub(crate) routes: Routes,
-    /// The networks of the state that was applied last from which nothing outside is reached.
-    pub(crate) closed: Closed,
-    /// Replicas that nothing there leads to any more.
+    /// The internal networks of the last applied state, which have no external access.
+    pub(crate) isolated: IsolatedNetworks,
+    /// Replicas that the host no longer routes traffic to.
     pub(crate) drained: Drained,
     pub(crate) foreign_ports: BTreeSet<u16>,
-    /// Blocks of addresses that others use there.
-    pub(crate) taken: Arc<[Taken]>,
-    /// Volumes of ours that it has beside those of its state; `None` until it says which.
-    pub(crate) left_volumes: Option<Arc<[LeftVolume]>>,
-    /// What was last stored as its inventory on this connection.
+    /// Subnets that others use on the host.
+    pub(crate) taken: Arc<[OccupiedSubnet]>,
+    /// Muster volumes on the host that are not in its desired state; `None` until it reports them.
+    pub(crate) left_volumes: Option<Arc<[OrphanedVolume]>>,
+    /// The inventory last stored on this connection.
     pub(crate) inventory: Option<Arc<Option<Inventory>>>,
-    /// Those that its engine refused since it connected.
+    /// Subnets that the engine has refused since the host connected.
     pub(crate) refused: Vec<Subnet>,
-    /// Replicas that it has a container of and that are not its own, with their addresses.
+    /// Replicas that have a container on the host but are not assigned to it, with their addresses.
     pub(crate) unknown: BTreeMap<ReplicaId, Vec<std::net::IpAddr>>,
     pub(crate) metrics: Option<Metrics>,
-    /// The engine; `None` while none answers.
+    /// The container engine; `None` while it is unreachable.
     pub(crate) engine: Option<DockerFacts>,
     pub(crate) cpu_used: Option<f64>,
     pub(crate) skew_ms: Option<i64>,
     pub(crate) degraded: bool,
     pub(crate) alerts: Vec<String>,
-    /// Of its own replicas.
+    /// Latest reports of the assigned replicas.
     pub(crate) reports: BTreeMap<ReplicaId, ReplicaReport>,
 }
 
-/// What a state asks of a host, as far as its answer decides something.
+/// The parts of a sent state that are needed to interpret the host's acknowledgement.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Asked {
-    mark: Option<Mark>,
-    /// Volumes that it deletes.
+pub(crate) struct SentState {
+    mark: Option<StateVersion>,
+    /// Volumes that the state deletes.
     deletes: Vec<VolumeId>,
     routes: Routes,
-    closed: Closed,
-    ways: Ways,
+    isolated: IsolatedNetworks,
+    departing: DepartingReplicas,
 }
 
-/// Replicas on their way out, which a state does not tell apart from those that it never knew.
+/// Replicas that are being drained or removed. A desired state alone does not distinguish them from unknown replicas.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Ways {
-    /// Those that it does not name any more, and that the host has not said are gone.
-    pub(crate) leaves: Vec<ReplicaId>,
-    /// Those that it names, and leads nobody to.
-    pub(crate) drains: BTreeSet<ReplicaId>,
+pub(crate) struct DepartingReplicas {
+    /// Replicas that the state omits and whose removal the host has not confirmed.
+    pub(crate) removing: Vec<ReplicaId>,
+    /// Replicas that the state includes but routes no traffic to.
+    pub(crate) draining: BTreeSet<ReplicaId>,
 }
 
-/// What a host said of the state that was sent last.
+/// A host's acknowledgement of the last state sent.
 #[derive(Debug, Clone, Copy)]
-struct Answer {
-    /// Everything about replicas was looked at, and nothing held back.
-    whole: bool,
-    /// Names and ports lead where the state says, through a firewall that is as it says.
-    leads: bool,
+struct StateAck {
+    /// The replicas section was fully reconciled, with no removals withheld.
+    replicas_applied: bool,
+    /// DNS, routes and the firewall match the state.
+    routing_applied: bool,
 }
 
-impl Asked {
-    pub(crate) fn of(state: &DesiredState, ways: Ways) -> Self {
-        let goes = |volume: &&Volume| volume.state == VolumeState::Delete;
+impl SentState {
+    pub(crate) fn of(state: &DesiredState, departing: DepartingReplicas) -> Self {
+        let is_deleted = |volume: &&Volume| volume.state == VolumeState::Delete;
         Self {
-            mark: Some(Mark::new(state.epoch.clone(), state.generation)),
-            deletes: state.volumes.iter().filter(goes).map(|volume| volume.id.clone()).collect(),
+            mark: Some(StateVersion::new(state.epoch.clone(), state.generation)),
+            deletes: state.volumes.iter().filter(is_deleted).map(|volume| volume.id.clone()).collect(),
             routes: scheduler::desired::routes_of(state),
-            closed: scheduler::desired::closed_of(state),
-            ways,
+            isolated: scheduler::desired::internal_networks(state),
+            departing,
         }
     }
 
-    fn is_answered_by(&self, applied: &StateApplied) -> bool {
-        let is_it = |mark: &Mark| (&mark.epoch, mark.generation) == (&applied.epoch, applied.generation);
-        self.mark.as_ref().is_some_and(is_it)
+    fn is_acknowledged_by(&self, applied: &StateApplied) -> bool {
+        let matches_mark =
+            |mark: &StateVersion| (&mark.epoch, mark.generation) == (&applied.epoch, applied.generation);
+        self.mark.as_ref().is_some_and(matches_mark)
     }
 }
 
-impl Answer {
+impl StateAck {
     fn of(applied: &StateApplied) -> Self {
-        // Without a word about a section nothing is known of what became of it.
-        let is_well = |section| applied.sections.get(&section).is_some_and(|it| it.error.is_none());
-        let knows = matches!(applied.result, Outcome::Applied | Outcome::Partial);
+        // A section that is missing from the report has an unknown result.
+        let succeeded = |section| applied.sections.get(&section).is_some_and(|it| it.error.is_none());
+        let has_result = matches!(applied.result, Outcome::Applied | Outcome::Partial);
         Self {
-            whole: knows && applied.refused_reason.is_none() && is_well(Section::Replicas),
-            leads: is_well(Section::Routes) && is_well(Section::Dns),
+            replicas_applied: has_result && applied.refused_reason.is_none() && succeeded(Section::Replicas),
+            routing_applied: succeeded(Section::Routes) && succeeded(Section::Dns),
         }
     }
 }
 
-impl Known {
-    /// A connection begins. What operators were told and what was measured stays.
-    pub(crate) fn begin(&mut self, hello: &Hello, own: &Own, skew_ms: Option<i64>) {
+impl HostTracker {
+    /// Resets the state for a new connection, keeping alerts and metrics.
+    pub(crate) fn on_connect(&mut self, hello: &Hello, assigned: &AssignedReplicas, skew_ms: Option<i64>) {
         *self = Self {
             foreign_ports: hello.foreign.ports.iter().copied().collect(),
-            taken: Taken::of(&hello.foreign.blocks),
+            taken: OccupiedSubnet::from_report(&hello.foreign.blocks),
             applied: hello.applied(),
             skew_ms,
             engine: hello.facts.docker.clone(),
@@ -130,111 +131,118 @@ impl Known {
             metrics: self.metrics.take(),
             ..Self::default()
         };
-        self.strangers(hello.replicas.iter(), own);
+        self.track_unknown_replicas(hello.replicas.iter(), assigned);
     }
 
-    /// A state is on its way.
-    pub(crate) fn asks(&mut self, asked: Asked) {
-        self.asked = asked;
-        self.answer = None;
+    /// Records that a state is being sent.
+    pub(crate) fn record_sent(&mut self, sent: SentState) {
+        self.sent = sent;
+        self.ack = None;
     }
 
-    /// The state that was sent last is what it should have still, and others are on their way out; whether anything new is
-    /// known to be drained.
-    pub(crate) fn asks_the_same(&mut self, ways: Ways, now: UnixMillis) -> bool {
-        self.asked.ways = ways;
-        self.drain(now)
+    /// Updates the departing replicas when the desired state itself is unchanged. Returns whether more replicas became
+    /// drained.
+    pub(crate) fn update_departing(&mut self, departing: DepartingReplicas, now: UnixMillis) -> bool {
+        self.sent.departing = departing;
+        self.update_drained(now)
     }
 
-    /// It applied a state, or could not; whether that says anything new.
-    pub(crate) fn answers(&mut self, applied: &StateApplied, now: UnixMillis) -> bool {
+    /// Records the result of applying a state. Returns whether anything changed.
+    pub(crate) fn record_applied(&mut self, applied: &StateApplied, now: UnixMillis) -> bool {
         let items: Vec<_> =
             applied.items.iter().filter(|it| it.state != ItemState::Applied).cloned().collect();
         let mut changed = self.items != items;
         self.items = items;
-        if self.asked.is_answered_by(applied) {
-            let answer = Answer::of(applied);
-            self.answer = Some(answer);
-            if answer.leads && self.routes != self.asked.routes {
-                self.routes.clone_from(&self.asked.routes);
+        if self.sent.is_acknowledged_by(applied) {
+            let ack = StateAck::of(applied);
+            self.ack = Some(ack);
+            if ack.routing_applied && self.routes != self.sent.routes {
+                self.routes.clone_from(&self.sent.routes);
                 changed = true;
             }
-            if answer.leads && self.closed != self.asked.closed {
-                self.closed.clone_from(&self.asked.closed);
+            if ack.routing_applied && self.isolated != self.sent.isolated {
+                self.isolated.clone_from(&self.sent.isolated);
                 changed = true;
             }
-            changed |= self.drain(now);
+            changed |= self.update_drained(now);
         }
-        if let Some(taken) = applied.blocks.as_deref().map(Taken::of)
+        if let Some(taken) = applied.blocks.as_deref().map(OccupiedSubnet::from_report)
             && self.taken != taken
         {
             self.taken = taken;
             changed = true;
         }
-        if let Some(left) = &applied.left_volumes
-            && self.left_volumes.as_deref() != Some(left)
+        if let Some(leftover) = &applied.left_volumes
+            && self.left_volumes.as_deref() != Some(leftover)
         {
-            self.left_volumes = Some(left.as_slice().into());
+            self.left_volumes = Some(leftover.as_slice().into());
             changed = true;
         }
         self.unknown.retain(|it, _| !applied.removed.contains(it));
-        self.applied = Some(Mark::new(applied.epoch.clone(), applied.generation));
+        self.applied = Some(StateVersion::new(applied.epoch.clone(), applied.generation));
         self.outcome = Some(applied.result);
         changed
     }
 
-    fn drain(&mut self, now: UnixMillis) -> bool {
-        let drains = &self.asked.ways.drains;
-        self.drained.retain(|replica, _| drains.contains(replica));
-        if !self.answer.is_some_and(|answer| answer.leads) {
+    fn update_drained(&mut self, now: UnixMillis) -> bool {
+        let draining = &self.sent.departing.draining;
+        self.drained.retain(|replica, _| draining.contains(replica));
+        if !self.ack.is_some_and(|ack| ack.routing_applied) {
             return false;
         }
         let before = self.drained.len();
-        for replica in drains {
+        for replica in draining {
             self.drained.entry(replica.clone()).or_insert(now);
         }
         self.drained.len() > before
     }
 
-    /// Replicas that the last state leaves out are gone when the host applied it, held nothing back and said nothing of
-    /// them since it connected: those that it never had, or lost in a crash, and so cannot say are removed. Of one that it
-    /// said is made it has to say that it is gone.
+    /// Returns removed replicas whose removal the host cannot confirm, because it never had them or lost them in a
+    /// crash. They count as gone once the host has fully applied a state without them and has not reported a container
+    /// for them on this connection. A replica with a reported container needs an explicit removal report.
     pub(crate) fn lost(&self) -> Vec<ReplicaId> {
-        if !self.answer.is_some_and(|answer| answer.whole) {
+        if !self.ack.is_some_and(|ack| ack.replicas_applied) {
             return Vec::new();
         }
-        let made = |it: &ReplicaId| self.reports.get(it).is_some_and(|report| report.container_id.is_some());
-        let told = |it: &ReplicaId| self.mentions(Section::Replicas, it.as_str());
-        self.asked.ways.leaves.iter().filter(|it| !made(it) && !told(it)).cloned().collect()
+        let has_container =
+            |it: &ReplicaId| self.reports.get(it).is_some_and(|report| report.container_id.is_some());
+        let is_mentioned = |it: &ReplicaId| self.mentions(Section::Replicas, it.as_str());
+        self.sent
+            .departing
+            .removing
+            .iter()
+            .filter(|it| !has_container(it) && !is_mentioned(it))
+            .cloned()
+            .collect()
     }
 
-    /// The volumes that a state deletes are gone when the host applied that state and says nothing else of them.
+    /// Returns the volumes whose deletion is confirmed: the host applied the state and reported no item for them.
     pub(crate) fn deleted(&self, applied: &StateApplied) -> Vec<VolumeId> {
-        let is_well = applied.sections.get(&Section::Volumes).is_some_and(|it| it.error.is_none());
-        if !(is_well && self.asked.is_answered_by(applied)) {
+        let succeeded = applied.sections.get(&Section::Volumes).is_some_and(|it| it.error.is_none());
+        if !(succeeded && self.sent.is_acknowledged_by(applied)) {
             return Vec::new();
         }
-        let still = |it: &VolumeId| self.mentions(Section::Volumes, it.as_str());
-        self.asked.deletes.iter().filter(|it| !still(it)).cloned().collect()
+        let is_pending = |it: &VolumeId| self.mentions(Section::Volumes, it.as_str());
+        self.sent.deletes.iter().filter(|it| !is_pending(it)).cloned().collect()
     }
 
     fn mentions(&self, section: Section, id: &str) -> bool {
         self.items.iter().any(|item| item.section == section && item.id == id)
     }
 
-    /// Takes in which containers it has of replicas that are not its own: they go once it may remove so many. Whether there
-    /// are others now.
-    pub(crate) fn strangers<'a>(
+    /// Tracks containers of replicas that are not assigned to the host; they are removed once the host may remove that
+    /// many. Returns whether the set changed.
+    pub(crate) fn track_unknown_replicas<'a>(
         &mut self,
         reports: impl Iterator<Item = &'a ReplicaReport>,
-        own: &Own,
+        assigned: &AssignedReplicas,
     ) -> bool {
         let before = self.unknown.len();
         let mut changed = false;
-        self.unknown.retain(|it, _| !own.contains_key(it));
-        for report in reports.filter(|it| !own.contains_key(&it.replica_id)) {
-            let is_there = report.container_id.is_some() && report.state != ReplicaState::Removed;
-            changed |= match is_there {
+        self.unknown.retain(|it, _| !assigned.contains_key(it));
+        for report in reports.filter(|it| !assigned.contains_key(&it.replica_id)) {
+            let exists = report.container_id.is_some() && report.state != ReplicaState::Removed;
+            changed |= match exists {
                 true if self.unknown.len() >= MAX_REPLICAS => false,
                 true => {
                     let addresses = report.ip.iter().chain(&report.other_ips).copied().collect();
@@ -246,20 +254,20 @@ impl Known {
         changed || self.unknown.len() != before
     }
 
-    /// Whether it said that it is as it was told last.
+    /// Whether the host has fully applied the last state sent.
     pub(crate) fn is_in_sync(&self) -> bool {
-        self.answer.is_some() && self.outcome == Some(Outcome::Applied)
+        self.ack.is_some() && self.outcome == Some(Outcome::Applied)
     }
 
-    /// The number of the state that it applied, in the history that it is told of now.
+    /// Returns the applied generation in the current epoch, or 0.
     pub(crate) fn generation(&self) -> u64 {
-        let told = self.asked.mark.as_ref();
-        let same = |it: &&Mark| told.is_none_or(|told| told.epoch == it.epoch);
+        let sent_mark = self.sent.mark.as_ref();
+        let same = |it: &&StateVersion| sent_mark.is_none_or(|sent_mark| sent_mark.epoch == it.epoch);
         self.applied.as_ref().filter(same).map_or(0, |it| it.generation)
     }
 
-    /// New counters; what of the processors was used since those before. Those of replicas are for nobody yet.
-    pub(crate) fn measure(&mut self, mut metrics: Metrics) {
+    /// Stores new metrics and computes CPU utilization since the previous ones. Replica metrics are not retained here.
+    pub(crate) fn record_metrics(&mut self, mut metrics: Metrics) {
         metrics.replicas = Vec::new();
         let before = self.metrics.replace(metrics);
         let (Some(before), Some(now)) = (before, self.metrics.as_ref()) else { return };

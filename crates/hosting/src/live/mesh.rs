@@ -10,7 +10,7 @@ impl LiveHosts {
     /// Whether a host reports that it has no interface, or that its tunnels to all connected peers are down.
     pub(crate) fn is_mesh_failed(&self, id: &HostId) -> bool {
         let hosts = lock(&self.hosts);
-        let Some(status) = hosts.get(id).and_then(|it| it.known.metrics.as_ref()?.mesh.as_ref()) else {
+        let Some(status) = hosts.get(id).and_then(|it| it.state.metrics.as_ref()?.mesh.as_ref()) else {
             return false;
         };
         let is_connected = |peer: &HostId| hosts.get(peer).is_some_and(|it| it.link.is_some());

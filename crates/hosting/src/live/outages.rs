@@ -13,12 +13,12 @@ use tokio::time::Instant;
 use super::{Entry, LiveHosts};
 
 impl LiveHosts {
-    /// Starts the clock of every stored host (OFF-4). A host that has failed over stays so until it connects.
+    /// Starts the failover timer of every stored host (OFF-4). A failed-over host stays failed over until it connects.
     pub(crate) async fn load(store: &Store, timers: Timers) -> Result<Self, StoreError> {
         let mut monitor = Monitor::new(timers, Moment(0));
         store.failed_over_hosts().await?.into_iter().for_each(|host| monitor.fail_over(host));
         let live = Self { timers, monitor: Mutex::new(monitor), ..Self::default() };
-        for host in store.host_marks().await?.iter().filter(|it| it.was_here) {
+        for host in store.host_summaries().await?.iter().filter(|it| it.has_connected) {
             live.with(&host.id, |entry| entry.awaited_since = Some(live.started));
         }
         Ok(live)
@@ -28,8 +28,9 @@ impl LiveHosts {
     pub(crate) fn replace_machine(&self, id: &HostId) {
         self.with(id, |entry| {
             let old = std::mem::replace(entry, Entry::new(self.now()));
-            entry.awaited_since = old.link.is_some().then(Instant::now).or(old.ended).or(old.awaited_since);
-            old.dismiss("replaced by another machine");
+            entry.awaited_since =
+                old.link.is_some().then(Instant::now).or(old.disconnected_at).or(old.awaited_since);
+            old.disconnect("replaced by another machine");
         });
     }
 
@@ -37,7 +38,7 @@ impl LiveHosts {
         lock(&self.monitor)
     }
 
-    /// Whether routes and DNS may lead to a host (OFF-1, OFF-5).
+    /// Whether routes and DNS may point to a host (OFF-1, OFF-5).
     pub(crate) fn is_reachable(&self, id: &HostId) -> bool {
         self.monitor().is_reachable(id)
     }
@@ -60,9 +61,9 @@ impl LiveHosts {
         let (mut silent, mut responsive) = (BTreeMap::new(), 0);
         let hosts = lock(&self.hosts);
         for (id, entry) in hosts.iter() {
-            let silence = match (&entry.link, entry.ended.or(entry.awaited_since)) {
+            let silence = match (&entry.link, entry.disconnected_at.or(entry.awaited_since)) {
                 // A link that is still open has not timed out, even if the wall clock jumped.
-                (Some(link), _) => wall.since(link.heard.at()).min(self.timers.offline_after * 9 / 10),
+                (Some(link), _) => wall.since(link.last_seen.at()).min(self.timers.offline_after * 9 / 10),
                 (None, Some(since)) => since.elapsed(),
                 // The host has never connected, or was removed.
                 (None, None) => continue,

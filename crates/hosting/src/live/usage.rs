@@ -1,4 +1,4 @@
-//! The current usage of hosts and services, for charts. Hosts report counters, which become rates here.
+//! Current resource usage of hosts and services, for charts. Converts the counters that hosts report into rates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use host_proto::report::ReplicaReport;
 use model::UnixMillis;
 use server_base::charts::{INTERVAL, TOTAL};
 
-/// Reports that are closer together give no meaningful rate.
+/// Minimum interval between reports for a meaningful rate.
 const MIN_SPAN: Duration = Duration::from_secs(1);
 
 /// CPU cores, memory in bytes, and requests and errors per second.
@@ -30,12 +30,12 @@ struct Report {
 }
 
 impl Rates {
-    /// Takes a host's counters. Only the replicas in `own` count.
+    /// Records a host's counters. Only replicas in `assigned` are counted.
     pub(crate) fn report(
         &mut self,
         host: &HostId,
         metrics: &Metrics,
-        own: &BTreeMap<ReplicaId, ReplicaReport>,
+        assigned: &BTreeMap<ReplicaId, ReplicaReport>,
         now: UnixMillis,
     ) {
         let last = self.latest.entry(host.clone()).or_default();
@@ -46,7 +46,7 @@ impl Rates {
         let mut next = Report { at: now, ..Report::default() };
         let mut rate = |source: &str, counter: &'static str, value: u64| {
             let key = (source.to_owned(), counter);
-            // A counter that went down was reset.
+            // A counter that decreased was reset.
             let increase =
                 last.counters.get(&key).map_or(0, |before| value.checked_sub(*before).unwrap_or(value));
             next.counters.insert(key, value);
@@ -56,7 +56,7 @@ impl Rates {
         machine.cpu = rate(host.as_str(), "cpu", metrics.host.cpu_busy_us) / 1e6;
         machine.memory_bytes = metrics.host.mem_total_bytes.saturating_sub(metrics.host.mem_available_bytes);
         for replica in &metrics.replicas {
-            let Some(report) = own.get(&replica.replica_id) else { continue };
+            let Some(report) = assigned.get(&replica.replica_id) else { continue };
             let service = next.rates.entry(report.service_id.to_string()).or_default();
             service.cpu += rate(replica.replica_id.as_str(), "cpu", replica.cpu_us) / 1e6;
             service.memory_bytes = service.memory_bytes.saturating_add(replica.mem_bytes);
@@ -74,7 +74,8 @@ impl Rates {
         *last = next;
     }
 
-    /// The usage of each host that reported lately, of all of them together, and of each service that `exists`.
+    /// Returns the usage of each recently reporting host, their total, and the usage of each service for which `exists`
+    /// is true.
     pub(crate) fn sample(
         &mut self,
         now: UnixMillis,

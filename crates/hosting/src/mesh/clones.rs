@@ -1,4 +1,5 @@
-//! Machines that were refused as copies of a host. They have its WireGuard key, so they explain trouble with its tunnels.
+//! Tracks machines that were refused as clones of a host. A clone has the host's WireGuard key, so it can disrupt the
+//! host's tunnels.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -13,18 +14,19 @@ use tokio::time::Instant;
 
 use crate::services::Services;
 
-/// Longer than a refused agent waits before it tries again.
-const SHOWN_FOR: Duration = Duration::from_mins(20);
+/// How long a refused clone is reported. Longer than a refused agent's retry delay.
+const REPORT_DURATION: Duration = Duration::from_mins(20);
 
-pub(crate) fn note(services: &Services, host: &HostId, address: IpAddr) {
+pub(crate) fn record_refusal(services: &Services, host: &HostId, address: IpAddr) {
     services.live.with(host, |entry| entry.refused_clone = Some((address, Instant::now())));
 }
 
-/// The 401 for an invalid token of a host that is connected with a valid one. Its code makes the clone leave the mesh.
+/// Returns the 401 for an invalid token of a host that is connected with a valid one. Its error code makes the clone
+/// leave the mesh.
 pub(crate) fn refuse_expired(services: &Services, headers: &HeaderMap, address: IpAddr) -> Option<Response> {
     let host: HostId = headers.get(HOST_ID_HEADER)?.to_str().ok()?.parse().ok()?;
-    services.live.look(&host).connected_at?;
-    note(services, &host, address);
+    services.live.status(&host).connected_at?;
+    record_refusal(services, &host, address);
     let problem = json!({
         "title": "Unauthorized",
         "status": StatusCode::UNAUTHORIZED.as_u16(),
@@ -35,10 +37,10 @@ pub(crate) fn refuse_expired(services: &Services, headers: &HeaderMap, address: 
     Some((StatusCode::UNAUTHORIZED, headers, Json(problem)).into_response())
 }
 
-/// What `mesh status` says about a recent clone of a host.
+/// Returns the `mesh status` warning about a recently refused clone of a host.
 pub(super) fn problem(services: &Services, host: &HostId) -> Option<String> {
     let (address, at) = services.live.with(host, |entry| entry.refused_clone)?;
-    (at.elapsed() < SHOWN_FOR).then(|| {
+    (at.elapsed() < REPORT_DURATION).then(|| {
         format!(
             "a clone at {address} was refused (duplicate_host); it can take this host's tunnels when it first boots, or \
              all the time if its agent is outdated. Shut it down, or run `muster agent leave --remove-containers` there"

@@ -1,4 +1,4 @@
-//! HTTP Basic authentication for the registry. The password is an API token or a host token; cookies do not count.
+//! HTTP Basic authentication for the registry. The password is an API token or a host token; cookies are ignored.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -23,7 +23,7 @@ pub(super) enum Principal {
 }
 
 impl Principal {
-    pub(super) async fn of(context: &Context, parts: &mut Parts) -> Result<Self, Error> {
+    pub(super) async fn authenticate(context: &Context, parts: &mut Parts) -> Result<Self, Error> {
         let (user, password) = basic(parts).ok_or_else(Error::unauthorized)?;
         if let Ok(id) = user.parse::<HostId>() {
             let link = context.store.host_of_token(TokenHash::of(&password), clock::now()).await?;
@@ -43,15 +43,15 @@ impl Principal {
         }
     }
 
-    /// Whether a repository is in a user's scope. What a host may do is decided for each image.
-    pub(super) fn sees(&self, repository: &str) -> bool {
+    /// Whether a repository is in a user's scope. Hosts are authorized per image instead.
+    pub(super) fn can_see(&self, repository: &str) -> bool {
         match self {
-            Self::User(caller) => sees_repository(caller, repository),
+            Self::User(caller) => can_see_repository(caller, repository),
             Self::Host(_) => true,
         }
     }
 
-    /// Operators pull anything in their scope; a host pulls what it is to run or build with.
+    /// Operators may pull anything in their scope; a host may pull only the images that it runs or builds with.
     pub(super) async fn require_pull(
         &self,
         context: &Context,
@@ -61,7 +61,7 @@ impl Principal {
         match self {
             Self::User(caller) => {
                 caller.require(Role::Operator)?;
-                // Repositories share their blobs, so the name alone does not decide about a digest.
+                // Repositories share blobs, so the repository name alone does not authorize a digest.
                 let is_limited = caller.scope().is_some() && reference.contains(':');
                 if is_limited
                     && !context.store.image_contents(repository.to_owned(), None).await?.contains(reference)
@@ -79,12 +79,12 @@ impl Principal {
             Self::Host(host) => Err(Error::denied(format!(
                 "no replica, job or build on host {} uses {}",
                 host.name,
-                super::manifests::joined(repository, reference)
+                super::manifests::format_reference(repository, reference)
             ))),
         }
     }
 
-    /// Users list repositories and tags, as on `/api/v1/images`.
+    /// Only users may list repositories and tags, as on `/api/v1/images`.
     pub(super) fn require_list(&self) -> Result<(), Error> {
         match self {
             Self::User(_) => Ok(()),
@@ -116,7 +116,7 @@ impl Principal {
     }
 }
 
-pub(super) fn sees_repository(caller: &Caller, repository: &str) -> bool {
+pub(super) fn can_see_repository(caller: &Caller, repository: &str) -> bool {
     caller.scope().is_none_or(|scope| scope.allows_repository(repository))
 }
 

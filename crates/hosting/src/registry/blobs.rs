@@ -21,7 +21,7 @@ use crate::Context;
 
 const MAX_LAYER: u64 = 32 << 30;
 const MAX_SESSIONS: usize = 4096;
-const IDLE: Duration = Duration::from_hours(1);
+const IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// Upload sessions between their requests, by repository and ID.
 #[derive(Debug, Default)]
@@ -31,11 +31,11 @@ impl Uploads {
     /// Deletes idle sessions, and returns how many remain.
     pub(super) fn expire(&self) -> usize {
         let mut sessions = lock(&self.0);
-        sessions.retain(|_, (_, used)| used.elapsed() < IDLE);
+        sessions.retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
         sessions.len()
     }
 
-    /// Keeps a session, and tells the client where to continue.
+    /// Stores a session and returns the response that tells the client where to continue.
     fn park(&self, status: StatusCode, name: &str, id: &str, upload: PartialUpload) -> Response {
         let headers = [
             ("location", format!("/v2/{name}/blobs/uploads/{id}")),
@@ -49,7 +49,7 @@ impl Uploads {
 
 pub(super) async fn get(context: &Context, digest: &str, request: &Parts) -> Result<Response, Error> {
     let unknown = || Error::unknown("BLOB_UNKNOWN", format!("blob {digest} not found"));
-    // Clients ask with HEAD which layers a push can skip.
+    // Clients use HEAD to find the layers that a push can skip.
     let exists = match request.method {
         Method::HEAD => context.store.touch_layer(digest.to_owned(), clock::now()).await?,
         _ => context.store.has_layer(digest.to_owned()).await?,
@@ -64,7 +64,7 @@ pub(super) async fn get(context: &Context, digest: &str, request: &Parts) -> Res
     }
 }
 
-/// A mount, a whole upload, or the start of a session.
+/// Handles a blob mount, a monolithic upload, or the start of an upload session.
 pub(super) async fn begin(
     context: &Context,
     name: &str,
@@ -88,7 +88,7 @@ pub(super) async fn begin(
     Ok(context.uploads.park(StatusCode::ACCEPTED, name, &id, upload))
 }
 
-/// Any request to a session.
+/// Handles a request to an upload session.
 pub(super) async fn resume(
     context: &Context,
     name: &str,

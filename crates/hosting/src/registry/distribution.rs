@@ -37,14 +37,14 @@ async fn serve(State(context): State<Context>, request: Request) -> Response {
 
 async fn route(context: &Context, request: Request) -> Result<Response, Error> {
     let (mut parts, body) = request.into_parts();
-    let principal = Principal::of(context, &mut parts).await?;
+    let principal = Principal::authenticate(context, &mut parts).await?;
     let query = Parameters::from_request_parts(&mut parts, context).await?;
     let path = parts.uri.path().get("/v2/".len()..).unwrap_or_default().replace("%3A", ":");
     let (method, request) = (parts.method.clone(), Request::from_parts(parts, body));
-    let reads = matches!(method, Method::GET | Method::HEAD);
+    let is_read = matches!(method, Method::GET | Method::HEAD);
     match path.as_str() {
-        "" if reads => return Ok(axum::Json(json!({})).into_response()),
-        "_catalog" if reads => return list(context, &principal, None, &query).await,
+        "" if is_read => return Ok(axum::Json(json!({})).into_response()),
+        "_catalog" if is_read => return list(context, &principal, None, &query).await,
         _ => {}
     }
     let (name, kind, last) = split(&path).ok_or_else(|| Error::unknown("UNSUPPORTED", "unknown endpoint"))?;
@@ -52,29 +52,29 @@ async fn route(context: &Context, request: Request) -> Result<Response, Error> {
         let message = "a repository name has lowercase letters, digits and separators, such as shop/web";
         return Err(Error::invalid("NAME_INVALID", message));
     }
-    if !principal.sees(name) {
+    if !principal.can_see(name) {
         return Err(Error::denied(format!(
             "{name} is outside your scope; name images PROJECT/NAME, with a project of yours"
         )));
     }
-    if !reads || kind == UPLOADS {
+    if !is_read || kind == UPLOADS {
         principal.require_push(context, name).await?;
     } else if kind != "tags" {
-        // A push asks with HEAD what it can skip, and what it has just uploaded.
-        let pushes = method == Method::HEAD && principal.require_push(context, name).await.is_ok();
-        if !pushes {
+        // A push uses HEAD to check what it can skip and what it has just uploaded.
+        let is_push = method == Method::HEAD && principal.require_push(context, name).await.is_ok();
+        if !is_push {
             principal.require_pull(context, name, last).await?;
         }
     }
     match (kind, method, &principal) {
-        ("tags", ..) if reads && last == "list" => list(context, &principal, Some(name), &query).await,
-        ("blobs", ..) if reads => {
+        ("tags", ..) if is_read && last == "list" => list(context, &principal, Some(name), &query).await,
+        ("blobs", ..) if is_read => {
             let (parts, _) = request.into_parts();
             blobs::get(context, digest(last)?, &parts).await
         }
         (UPLOADS, Method::POST, _) if last.is_empty() => blobs::begin(context, name, &query, request).await,
         (UPLOADS, ..) => blobs::resume(context, name, last, &query, request).await,
-        ("manifests", ..) if reads => manifests::get(context, name, last).await,
+        ("manifests", ..) if is_read => manifests::get(context, name, last).await,
         ("manifests", Method::PUT, _) => manifests::put(context, &principal, name, last, request).await,
         ("manifests", Method::DELETE, Principal::User(caller)) => {
             caller.require(Role::Operator)?;
@@ -85,7 +85,7 @@ async fn route(context: &Context, request: Request) -> Result<Response, Error> {
     }
 }
 
-/// Checks a digest.
+/// Validates a digest.
 pub(super) fn digest(text: &str) -> Result<&str, Error> {
     let valid = text.strip_prefix("sha256:").is_some_and(is_digest);
     let invalid =
@@ -93,7 +93,7 @@ pub(super) fn digest(text: &str) -> Result<&str, Error> {
     valid.then_some(text).ok_or_else(invalid)
 }
 
-/// A page of a repository's tags, or of the repositories.
+/// Returns a page of a repository's tags, or of the repositories.
 async fn list(
     context: &Context,
     principal: &Principal,
@@ -103,7 +103,7 @@ async fn list(
     principal.require_list()?;
     let names = context.store.registry_names(repository.map(str::to_owned)).await?;
     let mut names = names.ok_or_else(|| Error::unknown("NAME_UNKNOWN", "repository not found"))?;
-    names.retain(|name| repository.is_some() || principal.sees(name));
+    names.retain(|name| repository.is_some() || principal.can_see(name));
     names.retain(|name| query.get("last").is_none_or(|last| name.as_str() > last));
     let limit = query.parse("n", "a number", |text| text.parse().ok())?.unwrap_or(usize::MAX);
     let has_more = names.len() > limit;

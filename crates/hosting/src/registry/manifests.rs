@@ -40,7 +40,8 @@ struct Descriptor {
 
 pub(super) async fn get(context: &Context, name: &str, reference: &str) -> Result<Response, Error> {
     let manifest = context.store.manifest(name.to_owned(), reference.to_owned()).await?;
-    let unknown = || Error::unknown("MANIFEST_UNKNOWN", format!("{} not found", joined(name, reference)));
+    let unknown =
+        || Error::unknown("MANIFEST_UNKNOWN", format!("{} not found", format_reference(name, reference)));
     let Manifest { digest, media_type, content } = manifest.ok_or_else(unknown)?;
     let headers = [("content-type", media_type), ("etag", format!("\"{digest}\"")), (DIGEST_HEADER, digest)];
     Ok((headers, content).into_response())
@@ -62,7 +63,8 @@ pub(super) async fn put(
     if tag.is_none() && reference != digest {
         return Err(Error::invalid("DIGEST_INVALID", format!("the manifest has digest {digest}")));
     }
-    if tag.is_some() && parse(&joined(name, reference)).is_none_or(|it| it.tag() != Some(reference)) {
+    if tag.is_some() && parse(&format_reference(name, reference)).is_none_or(|it| it.tag() != Some(reference))
+    {
         return Err(invalid("a tag has at most 128 letters, digits, dots, dashes and underscores"));
     }
     let document: Document = serde_json::from_slice(&content).map_err(|error| invalid(&error.to_string()))?;
@@ -77,7 +79,7 @@ pub(super) async fn put(
         }
         _ => return Err(invalid("expected an OCI or Docker schema 2 manifest or index")),
     };
-    let entry = principal.entry("image.push", format!("image/{}", joined(name, reference)));
+    let entry = principal.entry("image.push", format!("image/{}", format_reference(name, reference)));
     let entry = entry.with(None, Some(serde_json::json!({ "digest": digest })));
     let push = ManifestPush {
         repository: name.to_owned(),
@@ -100,7 +102,7 @@ pub(super) async fn put(
     }
 }
 
-/// `NAME:TAG` or `NAME@DIGEST`.
-pub(super) fn joined(name: &str, reference: &str) -> String {
+/// Formats `NAME:TAG` or `NAME@DIGEST`.
+pub(super) fn format_reference(name: &str, reference: &str) -> String {
     format!("{name}{}{reference}", if reference.contains(':') { '@' } else { ':' })
 }

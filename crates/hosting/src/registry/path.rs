@@ -4,7 +4,7 @@ use model::service::ImageRef;
 
 pub(super) const UPLOADS: &str = "blobs/uploads";
 
-/// A path as repository, kind of resource, and last segment.
+/// Splits a path into repository, resource kind and last segment.
 pub(super) fn split(path: &str) -> Option<(&str, &'static str, &str)> {
     let (rest, last) = path.rsplit_once('/')?;
     [UPLOADS, "blobs", "manifests", "tags"]

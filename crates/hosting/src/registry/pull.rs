@@ -1,4 +1,5 @@
-//! What a host may pull: the images of its replicas and job runs, and the repositories that its running builds name.
+//! Pull authorization for hosts. A host may pull the images of its replicas and job runs, and the repositories that its
+//! running builds reference.
 
 use std::collections::BTreeSet;
 
@@ -28,14 +29,14 @@ pub(super) async fn allows(
     if wanted.contains(reference) || contents(Some(wanted)).await?.contains(reference) {
         return Ok(true);
     }
-    // Repositories share their blobs, so the name alone does not decide about a digest.
+    // Repositories share blobs, so the repository name alone does not authorize a digest.
     Ok(builds_with(context, host, repository).await?
         && (!reference.contains(':') || contents(None).await?.contains(reference)))
 }
 
-/// The tags and digests that a release names in a repository of the registry at `address`.
+/// Returns the tags and digests that a release references in a repository of the registry at `address`.
 fn references<'a>(spec: &'a ServiceSpec, address: &str, repository: &str) -> Vec<&'a str> {
-    let is_here = |image: &&ImageRef| {
+    let is_in_repository = |image: &&ImageRef| {
         let registry = image.registry().trim_end_matches(":443");
         [BUILT_IN_REGISTRY, address.trim_end_matches(":443")].contains(&registry)
             && image.repository() == repository
@@ -44,10 +45,10 @@ fn references<'a>(spec: &'a ServiceSpec, address: &str, repository: &str) -> Vec
         let named = image.digest().or(image.tag()).unwrap_or("latest");
         spec.image_pins.values().map(String::as_str).chain([named])
     };
-    spec.container.images().filter(is_here).flat_map(references).collect()
+    spec.container.images().filter(is_in_repository).flat_map(references).collect()
 }
 
-/// Whether a running build of the host names a repository: as its target, a base image, a cache or an argument.
+/// Whether a running build on the host references a repository as its target, a base image, a cache or an argument.
 async fn builds_with(context: &Context, host: &HostId, repository: &str) -> Result<bool, StoreError> {
     let filter = TaskFilter { kinds: vec![TaskKind::Build], unfinished: true, ..TaskFilter::default() };
     for task in context.store.tasks(filter).await?.iter().filter(|it| it.host_id.as_ref() == Some(host)) {
@@ -63,7 +64,7 @@ async fn builds_with(context: &Context, host: &HostId, repository: &str) -> Resu
         if texts
             .chain(contexts)
             .chain(recipe.args.values().map(|it| it.expose()))
-            .any(|it| names(it, repository))
+            .any(|it| mentions_repository(it, repository))
         {
             return Ok(true);
         }
@@ -71,8 +72,8 @@ async fn builds_with(context: &Context, host: &HostId, repository: &str) -> Resu
     Ok(false)
 }
 
-/// Whether a word of `text` is the repository, alone or after a registry or a variable.
-pub(crate) fn names(text: &str, repository: &str) -> bool {
+/// Whether a word in `text` is the repository, alone or prefixed by a registry or a variable.
+pub(crate) fn mentions_repository(text: &str, repository: &str) -> bool {
     let mut words = text.split(|c: char| c.is_whitespace() || "\"'=,".contains(c));
     words.any(|word| {
         let word = word.trim_start_matches("docker-image://");
@@ -85,21 +86,21 @@ pub(crate) fn names(text: &str, repository: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::names;
+    use super::mentions_repository;
 
     #[test]
-    fn a_build_names_only_whole_repositories() {
+    fn matches_only_whole_repository_names() {
         for text in [
             "FROM m.example:5050/base/go:1 AS a",
             "FROM ${REGISTRY}/base/go",
             "COPY --from=m.example/base/go@sha256:0 a b",
             "base/go",
         ] {
-            assert!(names(text, "base/go"), "{text}");
+            assert!(mentions_repository(text, "base/go"), "{text}");
         }
         for text in ["FROM m.example/base/golang", "FROM m.example/other/base/go", "FROM m.example/base/go/x"]
         {
-            assert!(!names(text, "base/go"), "{text}");
+            assert!(!mentions_repository(text, "base/go"), "{text}");
         }
     }
 }

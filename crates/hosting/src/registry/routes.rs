@@ -13,12 +13,12 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters};
 use store::StoreError;
-use store::hosting::registry::Keep;
+use store::hosting::registry::RetentionPolicy;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::auth::sees_repository;
-use super::manifests::joined;
+use super::auth::can_see_repository;
+use super::manifests::format_reference;
 use crate::Context;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
@@ -35,17 +35,17 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Ima
         .iter()
         .flat_map(|((name, _), it)| it.children.iter().map(move |child| (name, child)))
         .collect();
-    let mut shown: Vec<_> = catalog.manifests.iter().collect();
-    shown.retain(|((name, digest), it)| {
+    let mut visible: Vec<_> = catalog.manifests.iter().collect();
+    visible.retain(|((name, digest), it)| {
         !it.tags.is_empty() || !it.releases.is_empty() || !children.contains(&(name, digest))
     });
-    shown.retain(|((name, _), _)| sees_repository(&caller, name));
+    visible.retain(|((name, _), _)| can_see_repository(&caller, name));
     let size_bytes = match caller.scope() {
-        Some(_) => shown.iter().map(|(key, _)| catalog.size_of(key)).sum(),
+        Some(_) => visible.iter().map(|(key, _)| catalog.size_of(key)).sum(),
         None => catalog.blobs.values().map(|(size, _)| size).sum(),
     };
-    shown.sort_by_key(|((name, _), it)| (name, -it.pushed_at));
-    let items = shown.into_iter().map(|(key, it)| Image {
+    visible.sort_by_key(|((name, _), it)| (name, -it.pushed_at));
+    let items = visible.into_iter().map(|(key, it)| Image {
         repository: key.0.clone(),
         digest: key.1.clone(),
         tags: it.tags.clone(),
@@ -56,7 +56,7 @@ async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<Ima
             .releases
             .iter()
             .map(|it| it.release.clone())
-            .filter(|it| caller.sees_project(it.split('/').next().unwrap_or_default()))
+            .filter(|it| caller.can_access_project(it.split('/').next().unwrap_or_default()))
             .collect(),
     });
     Ok(Json(ImageList { address: super::address(&context).to_owned(), size_bytes, items: items.collect() }))
@@ -92,8 +92,8 @@ pub(super) async fn delete_reference(
     name: &str,
     reference: &str,
 ) -> Result<(), ApiError> {
-    let image = joined(name, reference);
-    if !sees_repository(caller, name) {
+    let image = format_reference(name, reference);
+    if !can_see_repository(caller, name) {
         return Err(ApiError::not_found(format!("image {image} not found")));
     }
     let entry = caller.entry("image.delete", format!("image/{image}"));
@@ -119,11 +119,11 @@ async fn prune(
 ) -> Result<Json<PrunedImages>, ApiError> {
     caller.require(Role::Admin)?;
     let grace = request.older_than_seconds.map_or(super::GRACE, Duration::from_secs);
-    let keep = Keep { since: clock::now().before(grace), releases: request.keep_releases };
+    let keep = RetentionPolicy { since: clock::now().before(grace), releases: request.keep_releases };
     let entry = (!request.dry_run).then(|| caller.entry("image.prune", "images"));
     let garbage = super::collect(&context, keep, entry).await?;
     Ok(Json(PrunedImages {
-        manifests: garbage.manifests.iter().map(|(name, digest)| joined(name, digest)).collect(),
+        manifests: garbage.manifests.iter().map(|(name, digest)| format_reference(name, digest)).collect(),
         freed_bytes: garbage.size_bytes,
     }))
 }

@@ -1,5 +1,5 @@
-//! The loop that moves projects on. It is woken when something about a project changed and looks at all of it; what was
-//! decided is written before any host hears of it, and a change that came between is looked at again.
+//! The reconcile loop. It wakes when a project changes and reconciles the whole project. Decisions are persisted before
+//! any host is notified, and a concurrent change triggers another reconcile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use host_proto::id::{HostId, ProjectId};
 use model::UnixMillis;
-use model::hosting::{DeploymentState, ProjectWorld};
+use model::hosting::{DeploymentState, ProjectSnapshot};
 use scheduler::Change;
 use serde_json::json;
 use server_base::clock;
@@ -16,25 +16,29 @@ use store::{AuditEntry, Expected, StoreError};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::views::{Wanted, has_ports};
-use super::{Dirty, Services};
+use super::views::{HostViewQuery, has_ports};
+use super::{ReconcileQueue, Services};
 
-/// A step can make another one possible; so many follow at once.
-const STEPS: usize = 16;
-/// When the database fails, the project is looked at again after so long.
-const RETRY: Duration = Duration::from_secs(2);
-/// A deployment that is under way is looked at so often at least.
-const UNDER_WAY: Duration = Duration::from_secs(5);
+/// Maximum number of consecutive steps per project, since one step can enable another.
+const MAX_STEPS: usize = 16;
+/// Delay before reconciling a project again after a database error.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Maximum interval between reconciles of a deployment in progress.
+const DEPLOYMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two rebuilds of the topology, per connected host.
 const REBUILD_PAUSE: Duration = Duration::from_micros(200);
 
-/// Works until the server stops.
-pub(crate) async fn run(services: Arc<Services>, mut dirty: Dirty, mut stopping: watch::Receiver<bool>) {
-    let mut alarms: BTreeMap<ProjectId, Instant> = BTreeMap::new();
+/// Runs until the server stops.
+pub(crate) async fn run(
+    services: Arc<Services>,
+    mut dirty: ReconcileQueue,
+    mut stopping: watch::Receiver<bool>,
+) {
+    let mut deadlines: BTreeMap<ProjectId, Instant> = BTreeMap::new();
     let mut rebuild_at = Instant::now();
     loop {
-        let next = alarms.values().min().copied();
-        let alarm = async {
+        let next = deadlines.values().min().copied();
+        let timer = async {
             match next {
                 Some(at) => tokio::time::sleep_until(at).await,
                 None => std::future::pending().await,
@@ -50,13 +54,13 @@ pub(crate) async fn run(services: Arc<Services>, mut dirty: Dirty, mut stopping:
                 Some(project) => drop(due.insert(project)),
                 None => return,
             },
-            () = alarm => {}
+            () = timer => {}
             () = invalidated => {
                 if let Err(error) = services.refresh_topology(None).await {
                     tracing::error!("cannot update the mesh: {error}");
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
-                // A rebuild reads every host, and every join asks for one. Project steps do not wait for this pause.
+                // A rebuild reads every host, and every join triggers one. Project steps do not wait for this pause.
                 let hosts = u32::try_from(services.live.connected().len()).unwrap_or(u32::MAX);
                 rebuild_at = Instant::now() + REBUILD_PAUSE * hosts;
             }
@@ -66,81 +70,83 @@ pub(crate) async fn run(services: Arc<Services>, mut dirty: Dirty, mut stopping:
             due.insert(project);
         }
         let now = Instant::now();
-        due.extend(alarms.iter().filter(|(_, at)| **at <= now).map(|(project, _)| project.clone()));
+        due.extend(deadlines.iter().filter(|(_, at)| **at <= now).map(|(project, _)| project.clone()));
         for project in due {
-            alarms.remove(&project);
+            deadlines.remove(&project);
             let wait = services.advance(&project).await;
             services.update_remote_names(&project);
             if let Some(wait) = wait {
-                alarms.insert(project, Instant::now() + wait);
+                deadlines.insert(project, Instant::now() + wait);
             }
         }
     }
 }
 
 impl Services {
-    /// Moves a project on as far as it goes now; after how long it must be looked at again at the latest.
+    /// Advances a project as far as possible. Returns the maximum delay before it must be reconciled again.
     async fn advance(&self, project: &ProjectId) -> Option<Duration> {
-        for _ in 0..STEPS {
+        for _ in 0..MAX_STEPS {
             match self.step(project).await {
-                Ok(Moved::On) => {}
-                Ok(Moved::Waits(until)) => return until,
+                Ok(StepResult::Continue) => {}
+                Ok(StepResult::Wait(until)) => return until,
                 Err(error) => {
                     let error: &dyn std::error::Error = &error;
                     tracing::error!(error, %project, "cannot reconcile project {project}");
-                    return Some(RETRY);
+                    return Some(RETRY_DELAY);
                 }
             }
         }
         Some(Duration::ZERO)
     }
 
-    async fn step(&self, id: &ProjectId) -> Result<Moved, StoreError> {
-        let Some(world) = self.store.project(id.as_str()).await? else { return Ok(Moved::Waits(None)) };
+    async fn step(&self, id: &ProjectId) -> Result<StepResult, StoreError> {
+        let Some(world) = self.store.project(id.as_str()).await? else { return Ok(StepResult::Wait(None)) };
         self.refresh_topology(Some(&world)).await?;
-        let Some(jobs) = self.step_jobs(&world).await? else { return Ok(Moved::On) };
+        let Some(jobs) = self.step_jobs(&world).await? else { return Ok(StepResult::Continue) };
         let changes = self.host_changes();
-        let home = Wanted::at_home(&world, has_ports(&world));
+        let home = HostViewQuery::project_hosts(&world, has_ports(&world));
         let mut hosts = self.host_views(&home).await?;
         let mut now = clock::now();
         let mut step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
-        if step.looks_further {
-            hosts = self.host_views(&home.everywhere()).await?;
+        if step.needs_all_hosts {
+            hosts = self.host_views(&home.all_hosts()).await?;
             now = clock::now();
             step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
         }
         self.ingress.advance_canaries(&mut step, &world, now).await?;
         self.ingress.hold_stops(&mut step, &world, now).await?;
-        let mut writes = self.allocated(&world, &hosts, step.changes.clone(), now).await?;
+        let mut writes = self.allocate(&world, &hosts, step.changes.clone(), now).await?;
         if writes.is_empty() && !step.changes.is_empty() {
-            // There was no room for what was to be added, and more comes only when something else goes.
+            // No address was free for the new replicas, and one becomes free only when something else is removed.
             for change in std::mem::take(&mut step.changes) {
                 if let Change::Add { service_id, .. } = change {
                     step.waits.insert(service_id, "a free address on its networks".to_owned());
                 }
             }
             // The next cron run is no reason to keep waiting.
-            step.look_at.take_if(|at| Some(*at) == jobs.look_at);
+            step.requeue_at.take_if(|at| Some(*at) == jobs.requeue_at);
             step.end_if_stalled(&world, &hosts, now);
-            step.look_at =
-                [step.look_at, jobs.look_at, Some(now.after(UNDER_WAY))].into_iter().flatten().min();
-            writes = self.allocated(&world, &hosts, step.changes.clone(), now).await?;
+            step.requeue_at = [step.requeue_at, jobs.requeue_at, Some(now.after(DEPLOYMENT_POLL_INTERVAL))]
+                .into_iter()
+                .flatten()
+                .min();
+            writes = self.allocate(&world, &hosts, step.changes.clone(), now).await?;
         }
         let readdressed = self.with_stable_addresses(&world, &writes, now).await?;
-        writes.extend(readdressed.iter().cloned().map(store::ProjectWrite::Network));
+        writes.extend(readdressed.iter().cloned().map(store::ProjectWrite::PutNetwork));
         let services: Vec<_> = world.services.iter().map(|service| service.id.clone()).collect();
         self.remember_waits(&services, step.waits);
         self.remember_unplaced(id, step.unplaced, changes);
         if writes.is_empty() {
-            let until = step.look_at.map(|at| until(now, at));
-            // That a host is gone is nothing that anybody says.
-            let under_way = world.deployment.is_some().then_some(UNDER_WAY);
-            return Ok(Moved::Waits(until.into_iter().chain(under_way).min()));
+            let until = step.requeue_at.map(|at| until(now, at));
+            // No event reports that a host has gone offline, so poll during a deployment.
+            let poll_interval = world.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL);
+            return Ok(StepResult::Wait(until.into_iter().chain(poll_interval).min()));
         }
-        tell(&world, &step.changes);
-        let entries = entries(&world, &step.changes, now);
-        let mut told = touched(&world, &step.changes);
-        told.extend(readdressed.into_iter().map(|it| it.host_id));
+        log_changes(&world, &step.changes);
+        let entries = audit_entries(&world, &step.changes, now);
+        let mut affected_hosts = hosts_affected_by(&world, &step.changes);
+        affected_hosts.extend(readdressed.into_iter().map(|it| it.host_id));
         let state = step.changes.iter().find_map(|change| match change {
             Change::Deployment { state, .. } => Some(*state),
             _ => None,
@@ -148,32 +154,32 @@ impl Services {
         let expected = Expected::OneOf(vec![world.project.version]);
         match self.store.write_steps(id.clone(), expected, writes, entries, now).await {
             Ok(()) => {}
-            Err(StoreError::Changed(_)) => return Ok(Moved::On),
+            Err(StoreError::Changed(_)) => return Ok(StepResult::Continue),
             Err(error) => return Err(error),
         }
         self.ingress.project_changed(id);
-        state.into_iter().for_each(|state| self.ended.count(state));
+        state.into_iter().for_each(|state| self.outcomes.record(state));
         self.hub.projects_changed([world.project.name.clone()]);
         let refreshed = self.refresh_topology(None).await;
-        told.iter().for_each(|host| self.live.state_changed(host));
-        refreshed.map(|()| Moved::On)
+        affected_hosts.iter().for_each(|host| self.live.state_changed(host));
+        refreshed.map(|()| StepResult::Continue)
     }
 }
 
-enum Moved {
-    /// Something was done; look again.
-    On,
-    /// Nothing is to be done before something happens, or before so long.
-    Waits(Option<Duration>),
+enum StepResult {
+    /// The step made progress; run another.
+    Continue,
+    /// Nothing to do until an event occurs or this delay elapses.
+    Wait(Option<Duration>),
 }
 
 fn until(now: UnixMillis, at: UnixMillis) -> Duration {
-    // Rounded up, so that the next look sees the moment behind it.
+    // Round up, so that the deadline has passed at the next reconcile.
     Duration::from_millis(u64::try_from(at.0.saturating_sub(now.0)).unwrap_or(0).saturating_add(1))
 }
 
-/// The hosts that something about changed.
-fn touched(world: &ProjectWorld, changes: &[Change]) -> BTreeSet<HostId> {
+/// Returns the hosts that the changes affect.
+fn hosts_affected_by(world: &ProjectSnapshot, changes: &[Change]) -> BTreeSet<HostId> {
     let mut hosts = BTreeSet::new();
     for change in changes {
         match change {
@@ -185,11 +191,11 @@ fn touched(world: &ProjectWorld, changes: &[Change]) -> BTreeSet<HostId> {
             | Change::Forget(replica_id) => {
                 hosts.extend(world.replica(replica_id).map(|replica| replica.host_id.clone()));
             }
-            Change::Leave { network_id, .. } => {
+            Change::ReleaseSubnet { network_id, .. } => {
                 let place = world.networks.iter().find(|place| place.id == *network_id);
                 hosts.extend(place.map(|place| place.host_id.clone()));
             }
-            // Which ports are open follows from the wanted releases.
+            // Open ports are derived from the desired releases.
             Change::Item { .. } | Change::Canary { .. } => {}
             Change::PinImage { .. } | Change::Deployment { .. } | Change::EndAdoption { .. } => {
                 hosts.extend(world.hosts().into_iter().cloned())
@@ -199,8 +205,8 @@ fn touched(world: &ProjectWorld, changes: &[Change]) -> BTreeSet<HostId> {
     hosts
 }
 
-/// What the deployment did by itself stands in the audit trail too.
-fn entries(world: &ProjectWorld, changes: &[Change], now: UnixMillis) -> Vec<AuditEntry> {
+/// Returns audit entries for a deployment's automatic state changes.
+fn audit_entries(world: &ProjectSnapshot, changes: &[Change], now: UnixMillis) -> Vec<AuditEntry> {
     let Some(deployment) = &world.deployment else { return Vec::new() };
     let entry = |change: &Change| {
         let Change::Deployment { state, reason } = change else { return None };
@@ -221,23 +227,23 @@ fn entries(world: &ProjectWorld, changes: &[Change], now: UnixMillis) -> Vec<Aud
     changes.iter().filter_map(entry).collect()
 }
 
-/// The lines after the first of a reason are a container's own.
+/// Any further lines of a reason are container output.
 fn first_line(reason: &str) -> &str {
     reason.lines().next().unwrap_or_default()
 }
 
-/// What a person would look for in the log.
-fn tell(world: &ProjectWorld, changes: &[Change]) {
+/// Logs the changes that matter to operators.
+fn log_changes(world: &ProjectSnapshot, changes: &[Change]) {
     let project = &world.project.name;
     for change in changes {
-        if let Change::Leave { why, .. } = change {
-            tracing::warn!(project, "assigning a new subnet to a network of {project}: {why}");
+        if let Change::ReleaseSubnet { reason, .. } = change {
+            tracing::warn!(project, "assigning a new subnet to a network of {project}: {reason}");
         }
         if let Change::Deployment { state, reason } = change {
             let number = world.deployment.as_ref().map_or(0, |it| it.id.0);
             match state {
                 DeploymentState::RollingBack => {
-                    // A container could forge lines of this log.
+                    // Log only the first line, so that a container cannot forge log lines.
                     let reason = reason.as_deref().map(first_line).unwrap_or_default();
                     tracing::warn!(
                         project,

@@ -1,5 +1,5 @@
-//! Compose files become releases and a deployment. What would happen is worked out the same way for the plan that a
-//! person reads and for the deployment itself; only the second one writes anything.
+//! Turns Compose files into releases and a deployment. Previews and real deployments share the same planning code; only
+//! a real deployment writes anything.
 
 mod addresses;
 mod binds;
@@ -29,7 +29,7 @@ use base64::engine::general_purpose::STANDARD;
 use compose::{ConfigSource, Problem, SecretSource, SourceFile};
 use host_proto::id::{FileId, ProjectId, ReleaseId, ServiceId};
 use model::UnixMillis;
-use model::hosting::{Deployment, FileKind, FileVersion, Project, ProjectWorld, Release, Service};
+use model::hosting::{Deployment, FileKind, FileVersion, Project, ProjectSnapshot, Release, Service};
 use model::service::{MountSource, ServiceSpec, bind};
 use scheduler::hash::container_hash;
 use server_base::clock;
@@ -40,42 +40,41 @@ use super::Services;
 use super::allocate::{random, unsigned};
 use super::files::{Content, FileError, MAX_FILE};
 
-pub(crate) use outline::{Change, Outline, Planned};
+pub(crate) use outline::{Change, DeploymentPlan, ServicePlan};
 
-/// Why a deployment does not begin.
+/// Reasons why a deployment cannot start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DeployError {
-    /// The files are wrong.
+    /// The Compose files are invalid.
     #[error("the Compose files have errors")]
     Files(Vec<Problem>),
-    /// What was sent with them is wrong.
+    /// Another part of the request is invalid.
     #[error("{0}")]
     Input(String),
-    /// It could not come to its end.
+    /// The deployment could not complete.
     #[error("{}", .0.join("; "))]
     Refused(Vec<String>),
-    /// There is no such thing.
+    /// The project, service or release does not exist.
     #[error("{0}")]
-    Unknown(String),
-    /// The database failed.
+    NotFound(String),
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A file cannot be kept.
+    /// A secret or config file cannot be stored.
     #[error("cannot store a project file")]
     File(#[from] FileError),
 }
 
-/// What is to be deployed, read and checked.
-pub(crate) struct Wish {
+/// A parsed and validated deploy request.
+pub(crate) struct ValidatedDeployment {
     pub(crate) compose: compose::Project,
-    pub(crate) contents: Vec<Given>,
-    pub(crate) stored: Vec<(String, String)>,
+    pub(crate) contents: Vec<SuppliedFile>,
+    pub(crate) stored_secrets: Vec<(String, String)>,
     pub(crate) source: source::Source,
     /// Warnings about its variables.
     warnings: Vec<String>,
     pub(crate) message: String,
     pub(crate) force: bool,
-    /// Why it needs host access that the request does not allow.
+    /// Set if it needs host access that the request does not allow.
     pub(crate) refusal: Option<String>,
     /// The Compose project to take over.
     pub(crate) adopt: Option<api::adoption::Adopt>,
@@ -83,16 +82,16 @@ pub(crate) struct Wish {
     pub(crate) upload_files: BTreeMap<String, Vec<String>>,
 }
 
-/// A file that came along.
-pub(crate) struct Given {
+/// A secret or config file included in the request.
+pub(crate) struct SuppliedFile {
     pub(crate) kind: FileKind,
     pub(crate) name: String,
     pub(crate) bytes: Vec<u8>,
 }
 
-impl Wish {
-    /// Reads the request for a project.
-    fn read(project: &str, body: &api::uploads::DeployRequest) -> Result<Self, DeployError> {
+impl ValidatedDeployment {
+    /// Parses and validates a deploy request.
+    fn parse(project: &str, body: &api::uploads::DeployRequest) -> Result<Self, DeployError> {
         let files: Vec<SourceFile<'_>> =
             body.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
         if files.is_empty() {
@@ -116,9 +115,9 @@ impl Wish {
         let mut contents = Vec::new();
         let mut stored = Vec::new();
         for secret in &compose.secrets {
-            let given = |bytes| Given { kind: FileKind::Secret, name: secret.name.clone(), bytes };
+            let supplied = |bytes| SuppliedFile { kind: FileKind::Secret, name: secret.name.clone(), bytes };
             match &secret.source {
-                SecretSource::File(path) => contents.push(given(decoded(&body.secret_files, path)?)),
+                SecretSource::File(path) => contents.push(supplied(decode_file(&body.secret_files, path)?)),
                 SecretSource::Variable(name) => {
                     let value = body.variables.get(name).ok_or_else(|| {
                         DeployError::Input(format!(
@@ -126,25 +125,25 @@ impl Wish {
                             secret.name
                         ))
                     })?;
-                    contents.push(given(value.clone().into_bytes()));
+                    contents.push(supplied(value.clone().into_bytes()));
                 }
                 SecretSource::Stored(name) => stored.push((secret.name.clone(), name.clone())),
             }
         }
         for config in &compose.configs {
             let bytes = match &config.source {
-                ConfigSource::File(path) => decoded(&body.config_files, path)?,
+                ConfigSource::File(path) => decode_file(&body.config_files, path)?,
                 ConfigSource::Content(text) => text.clone().into_bytes(),
             };
-            contents.push(Given { kind: FileKind::Config, name: config.name.clone(), bytes });
+            contents.push(SuppliedFile { kind: FileKind::Config, name: config.name.clone(), bytes });
         }
-        if let Some(large) = contents.iter().find(|it| it.bytes.len() > MAX_FILE) {
-            return Err(DeployError::Input(format!("{} is larger than {MAX_FILE} bytes", large.name)));
+        if let Some(oversized) = contents.iter().find(|it| it.bytes.len() > MAX_FILE) {
+            return Err(DeployError::Input(format!("{} is larger than {MAX_FILE} bytes", oversized.name)));
         }
         Ok(Self {
             compose,
             contents,
-            stored,
+            stored_secrets: stored,
             source: source::Source::default(),
             warnings: Vec::new(),
             message: body.message.clone(),
@@ -160,7 +159,7 @@ impl Wish {
     }
 }
 
-fn decoded(files: &BTreeMap<String, String>, path: &str) -> Result<Vec<u8>, DeployError> {
+fn decode_file(files: &BTreeMap<String, String>, path: &str) -> Result<Vec<u8>, DeployError> {
     let text = files.get(path).ok_or_else(|| {
         DeployError::Input(format!("the file {path} was not given, but the Compose files reference it"))
     })?;
@@ -169,52 +168,57 @@ fn decoded(files: &BTreeMap<String, String>, path: &str) -> Result<Vec<u8>, Depl
         .map_err(|_| DeployError::Input(format!("the content of {path} is not valid base64")))
 }
 
-/// Which version of each file is meant.
+/// The version to use for each secret and config file.
 type Files = BTreeMap<(FileKind, String), FileId>;
 
 impl Services {
-    /// What a deployment would do. Nothing is written.
-    pub(crate) async fn plan(&self, project: &str, wish: &Wish) -> Result<Outline, DeployError> {
-        if let Some(refusal) = &wish.refusal {
+    /// Plans a deployment without writing anything.
+    pub(crate) async fn plan(
+        &self,
+        project: &str,
+        validated: &ValidatedDeployment,
+    ) -> Result<DeploymentPlan, DeployError> {
+        if let Some(refusal) = &validated.refusal {
             return Err(DeployError::Refused(vec![refusal.clone()]));
         }
         let rows = self.store.project(project).await?;
-        let has_files = !(wish.contents.is_empty() && wish.stored.is_empty());
+        let has_files = !(validated.contents.is_empty() && validated.stored_secrets.is_empty());
         let known = match rows.as_ref().filter(|_| has_files) {
             Some(rows) => self.store.files_of(rows.project.id.clone()).await?,
             None => Vec::new(),
         };
         let mut files = Files::new();
-        for given in &wish.contents {
-            let print = self.fingerprint(given.kind, &given.name, &given.bytes);
-            let same =
-                known.iter().find(|it| it.kind == given.kind && it.name == given.name && it.sha256 == print);
-            let id = match same {
+        for supplied in &validated.contents {
+            let fingerprint = self.fingerprint(supplied.kind, &supplied.name, &supplied.bytes);
+            let existing = known
+                .iter()
+                .find(|it| it.kind == supplied.kind && it.name == supplied.name && it.sha256 == fingerprint);
+            let id = match existing {
                 Some(version) => version.id.clone(),
-                // Any new one will do: it differs from what is there.
+                // Any new ID works for a preview: it only has to differ from the stored ones.
                 None => FileId::generate(unsigned(clock::now()), random()?),
             };
-            files.insert((given.kind, given.name.clone()), id);
+            files.insert((supplied.kind, supplied.name.clone()), id);
         }
-        add_stored(wish, &known, &mut files)?;
-        let mut outline = self.outline(rows, project, wish, &files).await?;
-        outline.warnings.extend_from_slice(&wish.warnings);
-        Ok(self.warn_about_credentials(outline).await?)
+        add_stored_secrets(validated, &known, &mut files)?;
+        let mut plan = self.build_plan(rows, project, validated, &files).await?;
+        plan.warnings.extend_from_slice(&validated.warnings);
+        Ok(self.warn_about_credentials(plan).await?)
     }
 
-    /// Begins a deployment; `None` when there is nothing to do.
+    /// Starts a deployment. The deployment is `None` if there is nothing to do.
     pub(crate) async fn deploy(
         &self,
         project: &str,
-        wish: &Wish,
+        validated: &ValidatedDeployment,
         author: &str,
         entry: &AuditEntry,
-    ) -> Result<(Outline, Option<Deployment>), DeployError> {
-        let plan = self.plan(project, wish).await?;
-        if !plan.refusals.is_empty() {
-            return Err(DeployError::Refused(plan.refusals));
+    ) -> Result<(DeploymentPlan, Option<Deployment>), DeployError> {
+        let preview = self.plan(project, validated).await?;
+        if !preview.refusals.is_empty() {
+            return Err(DeployError::Refused(preview.refusals));
         }
-        let archives = wish.compose.services.iter().flat_map(|it| it.spec.container.uploads.values());
+        let archives = validated.compose.services.iter().flat_map(|it| it.spec.container.uploads.values());
         if let Some(blob) =
             self.store.missing_content(archives.flat_map(|it| it.chunks.clone()).collect()).await?.first()
         {
@@ -222,52 +226,54 @@ impl Services {
                 "blob {blob} was not uploaded; upload it and deploy again"
             )));
         }
-        // Without anything to keep first, what was planned is what is written.
-        let is_known = plan.project.version > 0;
-        let outline = if is_known && wish.contents.is_empty() {
-            plan
+        // If no files must be stored first, the preview is the final plan.
+        let is_known = preview.project.version > 0;
+        let plan = if is_known && validated.contents.is_empty() {
+            preview
         } else {
-            self.kept(project, wish, author, entry).await?
+            self.store_files_and_plan(project, validated, author, entry).await?
         };
-        let source = wish.source.to_store()?;
-        if outline.is_nothing() {
-            self.keep_unchanged(&outline.project.id, source, entry).await?;
-            return Ok((outline, None));
+        let source = validated.source.to_store()?;
+        if plan.is_noop() {
+            self.store_noop_source(&plan.project.id, source, entry).await?;
+            return Ok((plan, None));
         }
-        let deployment = self.begin(&outline, Some(source), author, &wish.message, entry).await?;
-        Ok((outline, Some(deployment)))
+        let deployment =
+            self.start_deployment(&plan, Some(source), author, &validated.message, entry).await?;
+        Ok((plan, Some(deployment)))
     }
 
-    /// Keeps the files that came with a wish, in a project that is made for them if need be, and outlines it with those.
-    async fn kept(
+    /// Stores the request's files, creating the project if necessary, and plans the deployment with them.
+    async fn store_files_and_plan(
         &self,
         project: &str,
-        wish: &Wish,
+        validated: &ValidatedDeployment,
         author: &str,
         entry: &AuditEntry,
-    ) -> Result<Outline, DeployError> {
+    ) -> Result<DeploymentPlan, DeployError> {
         let now = clock::now();
         let new_id = ProjectId::generate(unsigned(now), random()?);
         let id = self.store.reserve_project(new_id, project.to_owned(), now).await?;
         let mut files = Files::new();
-        for given in &wish.contents {
-            let Given { kind, name, bytes } = given;
+        for supplied in &validated.contents {
+            let SuppliedFile { kind, name, bytes } = supplied;
             let content = Content { project: &id, kind: *kind, name, bytes, author };
             let object = format!("{}/{project}/{name}", kind.as_str());
-            let (version, _) =
-                self.keep(content, AuditEntry { action: "file.set", ..entry.about(object) }).await?;
+            let (version, _) = self
+                .store_file(content, AuditEntry { action: "file.set", ..entry.with_object(object) })
+                .await?;
             files.insert((*kind, name.clone()), version.id);
         }
         let known = self.store.files_of(id).await?;
-        add_stored(wish, &known, &mut files)?;
+        add_stored_secrets(validated, &known, &mut files)?;
         let rows = self.store.project(project).await?;
-        self.outline(rows, project, wish, &files).await
+        self.build_plan(rows, project, validated, &files).await
     }
 
-    /// Writes an outline as a deployment and has the controller begin.
-    pub(crate) async fn begin(
+    /// Persists a plan as a deployment and queues the project for reconciliation.
+    pub(crate) async fn start_deployment(
         &self,
-        outline: &Outline,
+        plan: &DeploymentPlan,
         source: Option<NewSource>,
         author: &str,
         message: &str,
@@ -275,7 +281,7 @@ impl Services {
     ) -> Result<Deployment, DeployError> {
         let now = clock::now();
         let (mut services, mut releases) = (Vec::new(), Vec::new());
-        for planned in outline.planned.iter().filter(|it| it.change != Change::Unchanged) {
+        for planned in plan.planned.iter().filter(|it| it.change != Change::Unchanged) {
             if planned.is_new_service {
                 services.push(planned.service.clone());
             }
@@ -292,24 +298,24 @@ impl Services {
             }
         }
         let new = NewDeployment {
-            project: outline.project.clone(),
+            project: plan.project.clone(),
             source,
-            expected: Expected::OneOf(vec![outline.project.version]),
+            expected: Expected::OneOf(vec![plan.project.version]),
             services,
             releases,
-            items: outline.items(),
-            writes: outline.writes.clone(),
+            items: plan.items(),
+            writes: plan.writes.clone(),
             created_by: author.to_owned(),
             message: message.to_owned(),
             created_at: now,
         };
-        let deployment = self.store.begin_deployment(new, host_access::audited(entry, outline)).await?;
-        if outline.planned.iter().any(|it| !domains::of(it).is_empty()) {
+        let deployment = self.store.begin_deployment(new, host_access::audit_entry(entry, plan)).await?;
+        if plan.planned.iter().any(|it| !domains::domains_of(it).is_empty()) {
             self.ingress.invalidate();
         }
-        self.hub.projects_changed([outline.project.name.clone()]);
-        self.look_at(outline.project.id.clone());
-        for write in &outline.writes {
+        self.hub.projects_changed([plan.project.name.clone()]);
+        self.enqueue_reconcile(plan.project.id.clone());
+        for write in &plan.writes {
             if let store::ProjectWrite::Adoption(Some(adoption)) = write {
                 self.live.state_changed(&adoption.host_id);
             }
@@ -318,12 +324,16 @@ impl Services {
     }
 }
 
-/// Secrets that the control plane has already.
-fn add_stored(wish: &Wish, known: &[FileVersion], files: &mut Files) -> Result<(), DeployError> {
-    for (name, stored) in &wish.stored {
+/// Resolves references to secrets that are already stored.
+fn add_stored_secrets(
+    validated: &ValidatedDeployment,
+    known: &[FileVersion],
+    files: &mut Files,
+) -> Result<(), DeployError> {
+    for (name, stored) in &validated.stored_secrets {
         let found = known.iter().find(|it| it.kind == FileKind::Secret && it.name == *stored);
         let found = found.ok_or_else(|| {
-            let project = &wish.compose.name;
+            let project = &validated.compose.name;
             DeployError::Refused(vec![format!(
                 "the secret {stored} is not set; set it with muster secrets set {project}/{stored}"
             )])
@@ -334,7 +344,7 @@ fn add_stored(wish: &Wish, known: &[FileVersion], files: &mut Files) -> Result<(
 }
 
 /// The files that a specification mounts.
-fn files_of(spec: &ServiceSpec, files: &Files) -> Files {
+fn mounted_files(spec: &ServiceSpec, files: &Files) -> Files {
     let mut used = Files::new();
     for mount in &spec.container.mounts {
         let key = match &mount.source {
@@ -369,8 +379,8 @@ fn new_release(
     })
 }
 
-fn new_project(name: &str, now: UnixMillis) -> Result<ProjectWorld, StoreError> {
-    Ok(ProjectWorld {
+fn new_project(name: &str, now: UnixMillis) -> Result<ProjectSnapshot, StoreError> {
+    Ok(ProjectSnapshot {
         project: Project {
             id: ProjectId::generate(unsigned(now), random()?),
             name: name.to_owned(),
@@ -400,15 +410,16 @@ fn new_service(project: &ProjectId, name: &str, now: UnixMillis) -> Result<Servi
     })
 }
 
-/// Services in an order in which each comes after those that it depends on; circles were refused when the files were read.
-fn in_order(services: &[compose::Service]) -> Vec<&compose::Service> {
+/// Sorts services so that each comes after its dependencies. Cycles were rejected during parsing.
+fn dependency_order(services: &[compose::Service]) -> Vec<&compose::Service> {
     let mut ordered: Vec<&compose::Service> = Vec::new();
     let mut placed = BTreeSet::new();
     while ordered.len() < services.len() {
         let before = ordered.len();
         for service in services {
-            let known = |name: &String| placed.contains(name) || !services.iter().any(|it| it.name == *name);
-            let ready = service.spec.depends_on.iter().all(|it| known(&it.service));
+            let is_satisfied =
+                |name: &String| placed.contains(name) || !services.iter().any(|it| it.name == *name);
+            let ready = service.spec.depends_on.iter().all(|it| is_satisfied(&it.service));
             if ready && placed.insert(service.name.clone()) {
                 ordered.push(service);
             }

@@ -1,4 +1,4 @@
-//! Secrets and configurations of projects: sealed as soon as they are here, each content a version of its own.
+//! Project secrets and configs. They are sealed on receipt, and each distinct content is a new version.
 
 use host_proto::id::{FileId, ProjectId};
 use model::hosting::{FileKind, FileVersion};
@@ -9,21 +9,19 @@ use store::{AuditEntry, NewFile, StoreError};
 use super::Services;
 use super::allocate::{random, unsigned};
 
-/// The longest content of a file, in bytes.
+/// Maximum file size in bytes.
 pub(crate) const MAX_FILE: usize = 512 * 1024;
 
-/// Why a file cannot be kept.
+/// Errors from storing a file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FileError {
-    /// The database failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// It cannot be sealed.
     #[error("encryption failed")]
     Seal(#[from] SealError),
 }
 
-/// A file of a project to be kept.
+/// A project file to store.
 pub(crate) struct Content<'a> {
     pub(crate) project: &'a ProjectId,
     pub(crate) kind: FileKind,
@@ -43,13 +41,13 @@ pub(crate) fn registry_sealed_as(registry: &str) -> String {
 }
 
 impl Services {
-    /// What tells contents of files apart without telling what they are.
+    /// Returns a keyed hash that distinguishes file contents without revealing them.
     pub(crate) fn fingerprint(&self, kind: FileKind, name: &str, bytes: &[u8]) -> [u8; 32] {
         self.sealer.fingerprint(&format!("project-file/{}/{name}", kind.as_str()), bytes)
     }
 
-    /// Keeps a content; the version that has it already, if one does.
-    pub(crate) async fn keep(
+    /// Stores a file, or returns the existing version with the same content.
+    pub(crate) async fn store_file(
         &self,
         content: Content<'_>,
         entry: AuditEntry,

@@ -1,11 +1,11 @@
-//! The controller's part in jobs: loads what `scheduler::jobs` looks at, and stores what it decides.
+//! Job handling in the controller: loads the inputs for `scheduler::jobs` and persists its decisions.
 
 use std::collections::BTreeSet;
 
 use host_proto::id::TaskId;
-use host_proto::limits::{LAST_LINES, TEXT};
+use host_proto::limits::{MAX_LAST_LINES, MAX_TEXT_CHARS};
 use host_proto::task::{JOBS, Job, Work};
-use model::hosting::{JobContainer, Phase, ProjectWorld, Task, TaskKind};
+use model::hosting::{JobContainer, Phase, ProjectSnapshot, Task, TaskKind};
 use scheduler::jobs::{JobChange, JobStep, JobWorld};
 use scheduler::{Change, HostView, Presence};
 use server_base::clock;
@@ -13,11 +13,12 @@ use store::hosting::tasks::{TaskFilter, TaskWrite};
 use store::{Expected, ProjectWrite, StoreError};
 
 use super::Services;
-use super::views::Wanted;
+use super::views::HostViewQuery;
 
 impl Services {
-    /// Decides about the jobs of a project and stores the changes. `None`: something changed, so look again.
-    pub(super) async fn step_jobs(&self, world: &ProjectWorld) -> Result<Option<JobStep>, StoreError> {
+    /// Steps a project's jobs and stores the changes. Returns `None` if anything changed, so that the caller reconciles
+    /// again.
+    pub(super) async fn step_jobs(&self, world: &ProjectSnapshot) -> Result<Option<JobStep>, StoreError> {
         let project = &world.project;
         let filter = TaskFilter { project: Some(project.name.clone()), ..TaskFilter::default() };
         let unfinished = TaskFilter { kinds: TaskKind::JOBS.to_vec(), unfinished: true, ..filter.clone() };
@@ -38,7 +39,7 @@ impl Services {
         }
         let mut hosts = Vec::new();
         if runs.iter().any(|it| it.started_at.is_none() && it.outcome.is_none()) {
-            hosts = self.host_views(&Wanted::at_home(world, false).everywhere()).await?;
+            hosts = self.host_views(&HostViewQuery::project_hosts(world, false).all_hosts()).await?;
             self.limit_to_job_hosts(&mut hosts);
         }
         let now = clock::now();
@@ -46,8 +47,8 @@ impl Services {
             JobWorld { world, runs: &runs, cursors: &cursors, deployed: &deployed, hosts: &hosts, now };
         let mut step = scheduler::jobs::step(&jobs);
         if step.changes.is_empty() {
-            if let Some((_, run, why)) = &mut step.failed {
-                why.push_str(&self.last_lines(run).await?);
+            if let Some((_, run, reason)) = &mut step.failed {
+                reason.push_str(&self.last_lines(run).await?);
             }
             return Ok(Some(step));
         }
@@ -55,7 +56,7 @@ impl Services {
         for change in step.changes {
             writes.extend(self.job_writes(&jobs, change).await?);
         }
-        let touched: BTreeSet<_> = writes
+        let affected_hosts: BTreeSet<_> = writes
             .iter()
             .filter_map(|write| match write {
                 ProjectWrite::AddJob(job) => Some(job.replica.host_id.clone()),
@@ -73,28 +74,29 @@ impl Services {
         self.tasks.changed.send_replace(());
         self.hub.projects_changed([project.name.clone()]);
         let refreshed = self.refresh_topology(None).await;
-        touched.iter().for_each(|host| self.live.state_changed(host));
+        affected_hosts.iter().for_each(|host| self.live.state_changed(host));
         refreshed.map(|()| None)
     }
 
-    /// The end of a run's output, in the form that reasons of deployments have it.
+    /// Returns the end of a run's output, formatted for a deployment's failure reason.
     async fn last_lines(&self, id: &TaskId) -> Result<String, StoreError> {
         let size = self.store.task(id.clone()).await?.map_or(0, |it| it.log_size);
         let bytes = self.store.task_log(id.clone(), size.saturating_sub(4096)).await?;
         let text = String::from_utf8_lossy(&bytes);
-        let mut lines: Vec<String> = text.lines().rev().take(LAST_LINES).map(str::to_owned).collect();
-        lines.iter_mut().for_each(|it| host_proto::trim::line(it, TEXT));
+        let mut lines: Vec<String> = text.lines().rev().take(MAX_LAST_LINES).map(str::to_owned).collect();
+        lines.iter_mut().for_each(|it| host_proto::trim::sanitize_line(it, MAX_TEXT_CHARS));
         Ok(lines.iter().rev().flat_map(|it| ["\n  ", it]).collect())
     }
 
-    /// Drops hosts whose agent cannot run jobs. One that is reconnecting has not said yet, and is waited for.
+    /// Drops hosts whose agent cannot run jobs. A reconnecting host has not announced its features yet, so it is
+    /// treated as awaited.
     fn limit_to_job_hosts(&self, hosts: &mut Vec<HostView>) {
         hosts.retain_mut(|view| {
-            let said = self.live.with(&view.host.id, |it| it.link.is_some() && it.features.is_some());
-            if !said && view.presence == Presence::Online {
+            let has_hello = self.live.with(&view.host.id, |it| it.link.is_some() && it.features.is_some());
+            if !has_hello && view.presence == Presence::Online {
                 view.presence = Presence::Awaited;
             }
-            !said || self.live.supports(&view.host.id, JOBS)
+            !has_hello || self.live.supports(&view.host.id, JOBS)
         });
     }
 
@@ -106,10 +108,11 @@ impl Services {
         let run = |id| jobs.runs.iter().find(|it| it.id == id).ok_or(StoreError::Missing("task"));
         let writes = match change {
             JobChange::Create { kind, service, name, details, outcome } => {
-                let by = jobs.world.deployment.as_ref().filter(|_| kind == TaskKind::PreDeploy);
-                let by = by.map_or("schedule", |it| &it.created_by);
+                let author = jobs.world.deployment.as_ref().filter(|_| kind == TaskKind::PreDeploy);
+                let author = author.map_or("schedule", |it| &it.created_by);
                 let names = [jobs.world.project.name.as_str(), &service, &name];
-                let task = Task { details, ..Task::new(crate::tasks::new_id()?, kind, names, by, jobs.now) };
+                let task =
+                    Task { details, ..Task::new(crate::tasks::new_id()?, kind, names, author, jobs.now) };
                 let finish = outcome.map(|it| TaskWrite::Finish(task.id.clone(), it));
                 std::iter::once(TaskWrite::Create(Box::new(task))).chain(finish).collect()
             }
@@ -126,7 +129,7 @@ impl Services {
                 world.releases.insert(release.id.clone(), *release);
                 return Ok(with_container(
                     run(id)?,
-                    self.allocated(&world, jobs.hosts, vec![add], jobs.now).await?,
+                    self.allocate(&world, jobs.hosts, vec![add], jobs.now).await?,
                 ));
             }
             JobChange::Start(id, replica_id) => {
@@ -152,7 +155,7 @@ impl Services {
 /// Turns the new replica among `writes` into the container of a run.
 fn with_container(run: &Task, mut writes: Vec<ProjectWrite>) -> Vec<ProjectWrite> {
     match writes.pop() {
-        Some(ProjectWrite::Add(replica)) => {
+        Some(ProjectWrite::AddReplica(replica)) => {
             writes.push(ProjectWrite::Task(TaskWrite::Place(run.id.clone(), replica.host_id.clone())));
             let job = JobContainer {
                 task_id: run.id.clone(),

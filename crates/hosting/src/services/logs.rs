@@ -1,4 +1,4 @@
-//! Lines of replicas on their way from hosts to a person (REQ-3). Nothing is kept: the hosts have the lines.
+//! Streams replica logs from hosts to API clients (REQ-3). The server stores nothing; logs stay on the hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use server_base::clock;
 use store::StoreError;
 use tokio::sync::mpsc;
 
-use crate::live::{Errand, LiveHosts};
+use crate::live::{LinkCommand, LiveHosts};
 use crate::services::Services;
 use crate::services::allocate::{random, unsigned};
 
-/// A host has so long to answer a query.
-const QUERY: Duration = Duration::from_secs(15);
-/// So many messages of a host wait for a reader; then lines are lost, with a count.
-const WAITING: usize = 64;
+/// Timeout for a host to answer a query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Number of messages buffered per host. Beyond that, lines are dropped and counted.
+const QUEUE_CAPACITY: usize = 64;
 
-/// Whose lines are wanted, and which.
+/// Selects the replicas and lines to read.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct LogSelection {
     /// Replicas by host.
     pub(crate) replicas: BTreeMap<HostId, Vec<ReplicaId>>,
-    /// What a replica and its host are called.
+    /// Replica and host name, by replica ID.
     pub(crate) names: BTreeMap<String, (String, String)>,
     pub(crate) since_us: Option<u64>,
     pub(crate) until_us: Option<u64>,
@@ -38,53 +38,53 @@ pub(crate) struct Wanted {
     pub(crate) limit: u32,
 }
 
-/// Lines, and which hosts gave none.
+/// The result of a log query.
 #[derive(Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct LogQueryResult {
     pub(crate) lines: Vec<LogLine>,
-    /// Hosts that did not answer.
-    pub(crate) silent: BTreeSet<HostId>,
+    /// Hosts that did not respond.
+    pub(crate) unresponsive: BTreeSet<HostId>,
 }
 
 impl Services {
-    /// Asks the hosts for lines.
-    pub(crate) async fn query_logs(&self, wanted: &Wanted) -> Result<Found, StoreError> {
-        let mut asked = Vec::new();
-        let mut found = Found::default();
-        for (host, replicas) in &wanted.replicas {
+    /// Queries the hosts for log lines.
+    pub(crate) async fn query_logs(&self, selection: &LogSelection) -> Result<LogQueryResult, StoreError> {
+        let mut pending = Vec::new();
+        let mut output = LogQueryResult::default();
+        for (host, replicas) in &selection.replicas {
             let query_id = QueryId::generate(unsigned(clock::now()), random()?);
             let query = LogsQuery {
                 query_id: query_id.clone(),
                 replica_ids: replicas.clone(),
-                since_us: wanted.since_us,
-                until_us: wanted.until_us,
+                since_us: selection.since_us,
+                until_us: selection.until_us,
                 direction: Direction::Backward,
-                limit: wanted.limit,
-                contains: wanted.contains.clone(),
+                limit: selection.limit,
+                contains: selection.contains.clone(),
                 streams: Vec::new(),
             };
-            let (answers, queue) = mpsc::channel(WAITING);
-            let frame = Frame::asking(query_id.to_string(), ToAgent::LogsQuery(query));
-            if self.live.errand(host, Errand::Ask(Box::new(frame), Some(answers))) {
-                asked.push((host.clone(), query_id, queue));
+            let (responses, queue) = mpsc::channel(QUEUE_CAPACITY);
+            let frame = Frame::request(query_id.to_string(), ToAgent::LogsQuery(query));
+            if self.live.send_command(host, LinkCommand::Request(Box::new(frame), Some(responses))) {
+                pending.push((host.clone(), query_id, queue));
             } else {
-                found.silent.insert(host.clone());
+                output.unresponsive.insert(host.clone());
             }
         }
-        let deadline = tokio::time::Instant::now() + QUERY;
-        for (host, query_id, mut queue) in asked {
-            match tokio::time::timeout_at(deadline, collect(&query_id, wanted.limit, &mut queue)).await {
-                Ok(Some(lines)) => found.lines.extend(lines),
-                Ok(None) | Err(_) => drop(found.silent.insert(host)),
+        let deadline = tokio::time::Instant::now() + QUERY_TIMEOUT;
+        for (host, query_id, mut queue) in pending {
+            match tokio::time::timeout_at(deadline, collect(&query_id, selection.limit, &mut queue)).await {
+                Ok(Some(lines)) => output.lines.extend(lines),
+                Ok(None) | Err(_) => drop(output.unresponsive.insert(host)),
             }
         }
-        found.lines.sort_by_key(|line| line.ts_us);
-        keep_last(&mut found.lines, wanted.limit);
-        Ok(found)
+        output.lines.sort_by_key(|line| line.ts_us);
+        keep_last(&mut output.lines, selection.limit);
+        Ok(output)
     }
 }
 
-/// The lines that answer a query; of more than were asked for the last ones.
+/// Collects the response to a query, keeping only the last `limit` lines.
 async fn collect(query: &QueryId, limit: u32, queue: &mut mpsc::Receiver<ToServer>) -> Option<Vec<LogLine>> {
     let mut lines = Vec::new();
     while let Some(message) = queue.recv().await {
@@ -106,30 +106,30 @@ fn keep_last(lines: &mut Vec<LogLine>, limit: u32) {
     lines.drain(..surplus);
 }
 
-/// Follows the lines of replicas on one host, until it is dropped.
-pub(crate) struct Following {
+/// A subscription to replica logs on one host. Unsubscribes on drop.
+pub(crate) struct LogSubscription {
     live: Arc<LiveHosts>,
     host: HostId,
     id: SubscriptionId,
     queue: mpsc::Receiver<ToServer>,
 }
 
-/// What a host says about lines that are followed.
-pub(crate) enum Followed {
-    /// Lines; so many were lost before them.
+/// An event from a log subscription.
+pub(crate) enum SubscriptionEvent {
+    /// A batch of lines, and the number of lines dropped before it.
     Lines(Vec<LogLine>, u64),
-    /// No more come from this host.
+    /// The subscription has ended.
     Ended,
 }
 
-impl Following {
-    /// Begins to follow; `None`: the host is not connected.
-    pub(crate) fn begin(
+impl LogSubscription {
+    /// Subscribes to logs. Returns `None` if the host is not connected.
+    pub(crate) fn start(
         live: Arc<LiveHosts>,
         host: HostId,
         replicas: Vec<ReplicaId>,
         tail: u32,
-        wanted: &Wanted,
+        selection: &LogSelection,
     ) -> Result<Option<Self>, StoreError> {
         let id = SubscriptionId::generate(unsigned(clock::now()), random()?);
         let subscribe = LogsSubscribe {
@@ -137,46 +137,52 @@ impl Following {
             replica_ids: replicas,
             service_id: None,
             tail,
-            since_us: wanted.since_us,
-            contains: wanted.contains.clone(),
+            since_us: selection.since_us,
+            contains: selection.contains.clone(),
             streams: Vec::new(),
             window_batches: 8,
         };
-        let (answers, queue) = mpsc::channel(WAITING);
-        let frame = Frame::asking(id.to_string(), ToAgent::LogsSubscribe(subscribe));
-        let begun = live.errand(&host, Errand::Ask(Box::new(frame), Some(answers)));
-        Ok(begun.then(|| Self { live, host, id, queue }))
+        let (responses, queue) = mpsc::channel(QUEUE_CAPACITY);
+        let frame = Frame::request(id.to_string(), ToAgent::LogsSubscribe(subscribe));
+        let is_sent = live.send_command(&host, LinkCommand::Request(Box::new(frame), Some(responses)));
+        Ok(is_sent.then(|| Self { live, host, id, queue }))
     }
 
-    /// What comes next.
-    pub(crate) async fn next(&mut self) -> Followed {
+    /// Waits for the next event.
+    pub(crate) async fn next(&mut self) -> SubscriptionEvent {
         while let Some(message) = self.queue.recv().await {
             match message {
                 ToServer::LogLines(batch) if batch.subscription_id == self.id => {
                     let ack = LogsAck { subscription_id: self.id.clone(), seq: batch.seq };
-                    self.say(ToAgent::LogsAck(ack));
-                    return Followed::Lines(batch.lines, batch.dropped);
+                    self.send(ToAgent::LogsAck(ack));
+                    return SubscriptionEvent::Lines(batch.lines, batch.dropped);
                 }
-                ToServer::LogsEnded(ended) if ended.subscription_id == self.id => return Followed::Ended,
+                ToServer::LogsEnded(ended) if ended.subscription_id == self.id => {
+                    return SubscriptionEvent::Ended;
+                }
                 _ => {}
             }
         }
-        Followed::Ended
+        SubscriptionEvent::Ended
     }
 
-    fn say(&self, message: ToAgent) {
-        self.live.errand(&self.host, Errand::Ask(Box::new(Frame::plain(message)), None));
+    fn send(&self, message: ToAgent) {
+        self.live
+            .send_command(&self.host, LinkCommand::Request(Box::new(Frame::notification(message)), None));
     }
 }
 
-impl Drop for Following {
+impl Drop for LogSubscription {
     fn drop(&mut self) {
-        self.say(ToAgent::LogsUnsubscribe(LogsUnsubscribe { subscription_id: self.id.clone() }));
+        self.send(ToAgent::LogsUnsubscribe(LogsUnsubscribe { subscription_id: self.id.clone() }));
     }
 }
 
-/// A line as the API tells it.
-pub(crate) fn told(line: &LogLine, names: &BTreeMap<String, (String, String)>) -> api::services::LogLine {
+/// Converts a log line to its API representation.
+pub(crate) fn line_json(
+    line: &LogLine,
+    names: &BTreeMap<String, (String, String)>,
+) -> api::services::LogLine {
     let (replica, host) = names.get(line.replica_id.as_str()).cloned().unwrap_or_default();
     let text = match (&line.text, &line.b64) {
         (Some(text), _) => text.clone(),

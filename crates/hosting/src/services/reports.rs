@@ -1,5 +1,5 @@
-//! What hosts say, and what becomes of it: reports of replicas move their projects on, results of items are kept for
-//! decisions and for people, lines of the host's own are stored.
+//! Handles host reports: replica reports trigger reconciliation, item results are cached for the scheduler and the API,
+//! and host log lines are stored.
 
 use std::collections::BTreeSet;
 
@@ -8,25 +8,25 @@ use host_proto::message::{Hello, HostLogsTail, Metrics, StateApplied};
 use host_proto::report::{ReplicaReport, ReplicaState};
 use model::hosting::Phase;
 use server_base::clock;
-use store::{LinesAllowed, Reported, StoreError};
+use store::{LogBudget, StoreError, TimedReport};
 
-use crate::live::Ways;
-use crate::live::known::Own;
+use crate::live::DepartingReplicas;
+use crate::live::known::AssignedReplicas;
 use crate::services::Services;
 
-/// The most alerts of a host that are kept.
-const ALERTS: usize = 10;
+/// Maximum number of alerts kept per host.
+const MAX_ALERTS: usize = 10;
 
 impl Services {
-    /// A host said hello: what it runs is compared with what it should have.
-    pub(crate) async fn heard_hello(&self, id: &HostId, hello: &Hello) -> Result<(), StoreError> {
-        let own = self.replicas_of(id).await?;
-        self.live.with(id, |entry| entry.known.begin(hello, &own, skew(&hello.time_at)));
+    /// Handles a hello by comparing what the host runs with what is assigned to it.
+    pub(crate) async fn handle_hello(&self, id: &HostId, hello: &Hello) -> Result<(), StoreError> {
+        let assigned = self.assigned_replicas(id).await?;
+        self.live.with(id, |entry| entry.state.on_connect(hello, &assigned, skew(&hello.time_at)));
         if hello.replicas_known {
-            let here: BTreeSet<&ReplicaId> = hello.replicas.iter().map(|it| &it.replica_id).collect();
-            self.forget_replicas(id, &own, own.keys().filter(|it| !here.contains(it))).await?;
+            let reported: BTreeSet<&ReplicaId> = hello.replicas.iter().map(|it| &it.replica_id).collect();
+            self.forget_replicas(id, &assigned, assigned.keys().filter(|it| !reported.contains(it))).await?;
         }
-        self.heard_replicas(id, &hello.replicas).await?;
+        self.handle_replica_reports(id, &hello.replicas).await?;
         if self.live.monitor().is_failed_over(id) {
             self.invalidate_unreported(id, hello).await?;
         }
@@ -42,206 +42,223 @@ impl Services {
             .filter(|it| hello.replicas.iter().all(|report| report.replica_id != it.id))
             .filter_map(|it| Some(ReplicaReport { state: ReplicaState::Unknown, ..it.report? }))
             .collect();
-        self.heard_replicas(id, &stale).await
+        self.handle_replica_reports(id, &stale).await
     }
 
-    /// The replicas that are meant to be on a host. What it says of others is neither kept nor written.
-    async fn replicas_of(&self, id: &HostId) -> Result<Own, StoreError> {
+    /// Returns the replicas assigned to a host. Reports about other replicas are neither cached nor stored.
+    async fn assigned_replicas(&self, id: &HostId) -> Result<AssignedReplicas, StoreError> {
         Ok(self.store.replicas_on(id.clone()).await?.into_iter().collect())
     }
 
-    /// A host says how replicas stand.
-    pub(crate) async fn heard_replicas(
+    /// Handles replica status reports.
+    pub(crate) async fn handle_replica_reports(
         &self,
         id: &HostId,
         reports: &[ReplicaReport],
     ) -> Result<(), StoreError> {
         let now = clock::now();
-        let news = self.live.news(id, reports);
-        if news.is_empty() {
+        let changed_reports = self.live.changed_reports(id, reports);
+        if changed_reports.is_empty() {
             return Ok(());
         }
-        let own = self.replicas_of(id).await?;
-        if self.live.with(id, |entry| entry.known.strangers(news.iter().copied(), &own)) {
+        let assigned = self.assigned_replicas(id).await?;
+        if self
+            .live
+            .with(id, |entry| entry.state.track_unknown_replicas(changed_reports.iter().copied(), &assigned))
+        {
             self.live.state_changed(id);
-            self.place_again();
+            self.retry_unplaced();
         }
-        let news = news.into_iter().filter(|it| own.contains_key(&it.replica_id)).cloned();
-        let (gone, news): (Vec<_>, Vec<_>) = news.partition(|it| it.state == ReplicaState::Removed);
-        self.forget_replicas(id, &own, gone.iter().map(|it| &it.replica_id)).await?;
-        self.live.keep_reports(id, &own, &news);
-        if news.is_empty() {
+        let changed_reports =
+            changed_reports.into_iter().filter(|it| assigned.contains_key(&it.replica_id)).cloned();
+        let (removed, changed_reports): (Vec<_>, Vec<_>) =
+            changed_reports.partition(|it| it.state == ReplicaState::Removed);
+        self.forget_replicas(id, &assigned, removed.iter().map(|it| &it.replica_id)).await?;
+        self.live.cache_reports(id, &assigned, &changed_reports);
+        if changed_reports.is_empty() {
             return Ok(());
         }
-        let reports = news.into_iter().map(|report| Reported { report, since: now }).collect();
+        let reports = changed_reports.into_iter().map(|report| TimedReport { report, since: now }).collect();
         for project in self.store.report_replicas(id.clone(), reports).await? {
             self.live.state_changed(id);
-            self.look_at(project);
+            self.enqueue_reconcile(project);
         }
         self.hub.hosts_changed([id.to_string()]);
         Ok(())
     }
 
-    /// A host applied a state, or could not.
-    pub(crate) async fn heard_applied(&self, id: &HostId, applied: &StateApplied) -> Result<(), StoreError> {
+    /// Handles the result of applying a desired state.
+    pub(crate) async fn handle_state_applied(
+        &self,
+        id: &HostId,
+        applied: &StateApplied,
+    ) -> Result<(), StoreError> {
         let now = clock::now();
-        let stored = self.live.with(id, |entry| entry.known.inventory.clone());
+        let stored = self.live.with(id, |entry| entry.state.inventory.clone());
         // An agent that lists volumes without an inventory predates it, and may have replaced one that sent it.
-        let is_news = applied.left_volumes.is_some() && stored.as_deref() != Some(&applied.inventory);
-        if is_news {
+        let inventory_changed =
+            applied.left_volumes.is_some() && stored.as_deref() != Some(&applied.inventory);
+        if inventory_changed {
             self.store.put_inventory(id.clone(), applied.inventory.as_ref()).await?;
-            self.live.with(id, |entry| entry.known.inventory = Some(applied.inventory.clone().into()));
+            self.live.with(id, |entry| entry.state.inventory = Some(applied.inventory.clone().into()));
         }
         let (changed, deleted) = self.live.with(id, |entry| {
-            let known = &mut entry.known;
-            (known.answers(applied, now), known.deleted(applied))
+            let tracker = &mut entry.state;
+            (tracker.record_applied(applied, now), tracker.deleted(applied))
         });
         if !applied.removed.is_empty() {
-            let own = self.replicas_of(id).await?;
-            self.forget_replicas(id, &own, applied.removed.iter()).await?;
+            let assigned = self.assigned_replicas(id).await?;
+            self.forget_replicas(id, &assigned, applied.removed.iter()).await?;
         }
-        self.heard_deleted(id, deleted).await?;
+        self.handle_deleted_volumes(id, deleted).await?;
         self.forget_lost(id).await?;
-        self.heard_replicas(id, &applied.replicas).await?;
-        if changed || is_news {
-            // A port that is open, or cannot be opened, decides about deployments.
-            self.look_at_all_of(id).await?;
-            // And what volumes it has, about those which wait for a place.
-            self.place_again();
+        self.handle_replica_reports(id, &applied.replicas).await?;
+        if changed || inventory_changed {
+            // Deployments depend on whether their ports could be opened.
+            self.enqueue_projects_on(id).await?;
+            // Unplaced replicas depend on which volumes the host has.
+            self.retry_unplaced();
         }
         self.hub.hosts_changed([id.to_string()]);
         Ok(())
     }
 
-    /// These are not there any more: those of `own` that were to go are forgotten.
+    /// Handles replicas that no longer exist on the host, deleting those in `assigned` that were being removed.
     async fn forget_replicas<'a>(
         &self,
         id: &HostId,
-        own: &Own,
+        assigned: &AssignedReplicas,
         absent: impl Iterator<Item = &'a ReplicaId>,
     ) -> Result<(), StoreError> {
         let absent: BTreeSet<_> = absent.collect();
-        self.live.with(id, |entry| entry.known.reports.retain(|replica, _| !absent.contains(replica)));
-        let gone = absent.into_iter().filter(|it| own.get(*it) == Some(&Phase::Removing));
-        let gone: Vec<_> = gone.cloned().collect();
-        if gone.is_empty() {
+        self.live.with(id, |entry| entry.state.reports.retain(|replica, _| !absent.contains(replica)));
+        let removed = absent.into_iter().filter(|it| assigned.get(*it) == Some(&Phase::Removing));
+        let removed: Vec<_> = removed.cloned().collect();
+        if removed.is_empty() {
             return Ok(());
         }
-        let projects = self.store.replicas_gone(id.clone(), gone).await?;
+        let projects = self.store.confirm_replicas_removed(id.clone(), removed).await?;
         if !projects.is_empty() {
-            // The networks that only they were on go next.
+            // Networks that only these replicas used can be removed next.
             self.live.state_changed(id);
         }
-        projects.into_iter().for_each(|project| self.look_at(project));
+        projects.into_iter().for_each(|project| self.enqueue_reconcile(project));
         // Their ports are free for others.
-        self.place_again();
+        self.retry_unplaced();
         Ok(())
     }
 
-    async fn heard_deleted(&self, id: &HostId, gone: Vec<VolumeId>) -> Result<(), StoreError> {
-        if gone.is_empty() {
+    async fn handle_deleted_volumes(&self, id: &HostId, removed: Vec<VolumeId>) -> Result<(), StoreError> {
+        if removed.is_empty() {
             return Ok(());
         }
-        tracing::info!(host = %id, "host {id} deleted {} volumes as requested", gone.len());
-        for project in self.store.volumes_gone(id.clone(), gone).await? {
-            self.look_at(project);
+        tracing::info!(host = %id, "host {id} deleted {} volumes as requested", removed.len());
+        for project in self.store.confirm_volumes_deleted(id.clone(), removed).await? {
+            self.enqueue_reconcile(project);
         }
         self.live.state_changed(id);
         Ok(())
     }
 
-    /// The state that a host was told last says nothing new, but other replicas are on their way out.
-    pub(crate) async fn told_the_same(&self, id: &HostId, number: u64, ways: Ways) -> Result<(), StoreError> {
+    /// Handles a recomputed desired state that equals the last one sent, although the departing replicas may differ.
+    pub(crate) async fn handle_unchanged_state(
+        &self,
+        id: &HostId,
+        number: u64,
+        departing: DepartingReplicas,
+    ) -> Result<(), StoreError> {
         let now = clock::now();
-        if self.live.of_newest(id, number, |known| known.asks_the_same(ways, now)) == Some(true) {
-            self.look_at_all_of(id).await?;
+        if self.live.with_current_connection(id, number, |tracker| tracker.update_departing(departing, now))
+            == Some(true)
+        {
+            self.enqueue_projects_on(id).await?;
         }
         self.forget_lost(id).await
     }
 
-    /// Forgets what a state without it has shown to be lost.
+    /// Deletes replicas that are known to be gone because a state without them was applied.
     async fn forget_lost(&self, id: &HostId) -> Result<(), StoreError> {
-        let lost = self.live.with(id, |entry| entry.known.lost());
+        let lost = self.live.with(id, |entry| entry.state.lost());
         if lost.is_empty() {
             return Ok(());
         }
-        let own = self.replicas_of(id).await?;
-        self.forget_replicas(id, &own, lost.iter()).await
+        let assigned = self.assigned_replicas(id).await?;
+        self.forget_replicas(id, &assigned, lost.iter()).await
     }
 
-    pub(crate) async fn look_at_all_of(&self, id: &HostId) -> Result<(), StoreError> {
+    pub(crate) async fn enqueue_projects_on(&self, id: &HostId) -> Result<(), StoreError> {
         for rows in self.store.projects_on(id.clone()).await? {
-            self.look_at(rows.project.id);
+            self.enqueue_reconcile(rows.project.id);
         }
         Ok(())
     }
 
-    /// A host says how much of it is in use.
-    pub(crate) async fn heard_metrics(&self, id: &HostId, metrics: Metrics) -> Result<(), StoreError> {
+    /// Handles a host's metrics report.
+    pub(crate) async fn handle_metrics(&self, id: &HostId, metrics: Metrics) -> Result<(), StoreError> {
         if metrics.mesh.as_ref().is_some_and(|it| !it.links.is_empty() || !it.problems.is_empty()) {
             self.hub.hosts_changed([id.to_string()]);
         }
-        let full = |metrics: &Metrics| crate::live::disks::problems(&metrics.host.disk);
-        if self
-            .live
-            .with(id, |entry| entry.known.metrics.as_ref().map(full).unwrap_or_default() != full(&metrics))
-        {
+        let disk_problems = |metrics: &Metrics| crate::live::disks::problems(&metrics.host.disk);
+        if self.live.with(id, |entry| {
+            entry.state.metrics.as_ref().map(disk_problems).unwrap_or_default() != disk_problems(&metrics)
+        }) {
             self.hub.hosts_changed([id.to_string()]);
         }
         let engine = metrics.engine.facts.clone().filter(|_| metrics.engine.up);
-        // An agent that does not say what its engine is said that when it connected.
-        let told = engine.is_some() || !metrics.engine.up;
+        // An agent that omits engine facts from its metrics sent them in its hello.
+        let reports_engine = engine.is_some() || !metrics.engine.up;
         let changed = self.live.with(id, |entry| {
-            server_base::lock(&self.live.usage).report(id, &metrics, &entry.known.reports, clock::now());
-            entry.known.measure(metrics);
-            let changed = told && entry.known.engine != engine;
+            server_base::lock(&self.live.usage).report(id, &metrics, &entry.state.reports, clock::now());
+            entry.state.record_metrics(metrics);
+            let changed = reports_engine && entry.state.engine != engine;
             if changed {
-                entry.known.engine.clone_from(&engine);
+                entry.state.engine.clone_from(&engine);
             }
             changed
         });
         if !changed {
             return Ok(());
         }
-        // One that is gone for a moment is no reason to place nothing there: that is decided by what was known last.
+        // A brief engine outage must not block placement, so the last known engine facts stay stored.
         if let Some(engine) = engine {
-            self.store.host_engine(id.clone(), engine).await?;
-            self.place_again();
+            self.store.set_host_engine(id.clone(), engine).await?;
+            self.retry_unplaced();
         }
         self.hub.hosts_changed([id.to_string()]);
         Ok(())
     }
 
-    /// Lines of the host's own. One that says more than can be read has some of them left out, and that is said.
-    pub(crate) async fn heard_log(&self, id: &HostId, tail: HostLogsTail) -> Result<(), StoreError> {
+    /// Stores host log lines. Lines beyond the rate limit are dropped, and the number dropped is recorded.
+    pub(crate) async fn handle_host_log(&self, id: &HostId, tail: HostLogsTail) -> Result<(), StoreError> {
         let now = self.live.now();
         let count = tail.lines.len() as u64;
-        let allowed = self.live.with(id, |entry| match entry.lines.left(now) {
+        let allowed = self.live.with(id, |entry| match entry.log_limiter.available(now) {
             0 => {
-                entry.missed = entry.missed.saturating_add(count);
+                entry.dropped_log_lines = entry.dropped_log_lines.saturating_add(count);
                 None
             }
-            most => Some((most, std::mem::take(&mut entry.missed))),
+            most => Some((most, std::mem::take(&mut entry.dropped_log_lines))),
         });
         let Some((most, missed)) = allowed else { return Ok(()) };
-        let written = self.store.add_host_log(id.clone(), tail.lines, LinesAllowed { most, missed }).await?;
+        let written =
+            self.store.add_host_log(id.clone(), tail.lines, LogBudget { max_lines: most, missed }).await?;
         self.live.with(id, |entry| {
-            entry.lines.take(now, written);
+            entry.log_limiter.take(now, written);
             if written == 0 {
-                entry.missed = entry.missed.saturating_add(missed);
+                entry.dropped_log_lines = entry.dropped_log_lines.saturating_add(missed);
             }
         });
         Ok(())
     }
 
-    /// Something that an operator should know about a host.
+    /// Records an operator-facing alert about a host.
     pub(crate) fn alert(&self, id: &HostId, text: String) {
         tracing::warn!(host = %id, "host {id}: {text}");
         self.live.with(id, |entry| {
-            let alerts = &mut entry.known.alerts;
+            let alerts = &mut entry.state.alerts;
             alerts.retain(|it| *it != text);
             alerts.push(text);
-            if alerts.len() > ALERTS {
+            if alerts.len() > MAX_ALERTS {
                 alerts.remove(0);
             }
         });
@@ -251,6 +268,6 @@ impl Services {
 
 /// How far a host's clock is ahead, in milliseconds.
 fn skew(text: &str) -> Option<i64> {
-    let theirs = clock::parse(text)?;
-    Some(theirs.0.saturating_sub(clock::now().0))
+    let host_time = clock::parse(text)?;
+    Some(host_time.0.saturating_sub(clock::now().0))
 }

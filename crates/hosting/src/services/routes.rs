@@ -15,7 +15,7 @@ use server_base::http::problem::ApiError;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub(crate) use self::projects::{begun, find, project_name};
+pub(crate) use self::projects::{deployment_response, find, project_name};
 use super::deploy::DeployError;
 use crate::context::Context;
 
@@ -55,21 +55,21 @@ impl From<DeployError> for ApiError {
     fn from(error: DeployError) -> Self {
         match error {
             DeployError::Files(problems) => {
-                let detail = format!("the Compose files cannot be deployed: {}", said(&problems));
+                let detail = format!("the Compose files cannot be deployed: {}", summarize(&problems));
                 Self::unprocessable(Some("files".to_owned()), detail)
                     .with_problems(problems.into_iter().map(problem).collect())
             }
             DeployError::Input(detail) => Self::unprocessable(None, detail),
             DeployError::Refused(reasons) => Self::conflict(reasons.join("; ")),
-            DeployError::Unknown(detail) => Self::not_found(detail),
+            DeployError::NotFound(detail) => Self::not_found(detail),
             DeployError::Store(error) => error.into(),
             DeployError::File(error) => Self::internal(&error),
         }
     }
 }
 
-/// The first error of a list, and how many more there are.
-fn said(problems: &[compose::Problem]) -> String {
+/// Summarizes problems as the first error and the number of others.
+fn summarize(problems: &[compose::Problem]) -> String {
     let errors: Vec<&compose::Problem> =
         problems.iter().filter(|it| it.severity == model::document::Severity::Error).collect();
     match errors.as_slice() {

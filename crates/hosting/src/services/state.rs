@@ -1,4 +1,4 @@
-//! What a host is told now: read from the store, with secrets opened, and never kept longer than it takes to send it.
+//! Builds a host's desired state from the store. It contains decrypted secrets, so it is kept only until it is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,28 +7,31 @@ use base64::engine::general_purpose::STANDARD;
 use host_proto::desired::RegistryAuth;
 use host_proto::id::{FileId, HostId};
 use host_proto::{DesiredState, Secret};
-use model::hosting::{FileKind, Phase, ProjectWorld, RegistryCredential};
+use model::hosting::{FileKind, Phase, ProjectSnapshot, RegistryCredential};
 use model::service::ServiceSpec;
 use scheduler::{FileContent, HostWorld, desired_state};
 use sha2::{Digest, Sha256};
 use store::{HostRows, SealedSecret, StoreError};
 
 use super::{Services, files};
-use crate::live::Ways;
+use crate::live::DepartingReplicas;
 
-/// What the replicas and job runs of a project on a host are made from.
+/// Returns the specs of a project's replicas and job runs on a host.
 pub(crate) fn specs_on<'a>(
-    project: &'a ProjectWorld,
+    project: &'a ProjectSnapshot,
     host: &'a HostId,
 ) -> impl Iterator<Item = &'a ServiceSpec> {
-    let here = project.containers().filter(move |it| it.host_id == *host);
-    here.filter_map(|it| project.release_of(it)).map(|release| &release.spec)
+    let local = project.containers().filter(move |it| it.host_id == *host);
+    local.filter_map(|it| project.release_of(it)).map(|release| &release.spec)
 }
 
 impl Services {
-    /// The desired state of a host; its generation is the caller's to set, and its hashes the session's, which compares by
-    /// them. With it the replicas that are on their way out. `None`: there is no such host.
-    pub(crate) async fn desired(&self, id: &HostId) -> Result<Option<(DesiredState, Ways)>, StoreError> {
+    /// Returns a host's desired state and its departing replicas, or `None` if the host does not exist. The caller sets
+    /// the generation, and the session sets the hashes that it uses for comparison.
+    pub(crate) async fn load_desired_state(
+        &self,
+        id: &HostId,
+    ) -> Result<Option<(DesiredState, DepartingReplicas)>, StoreError> {
         let Some(HostRows { host, projects, registries }) = self.store.host_rows(id.clone()).await? else {
             return Ok(None);
         };
@@ -42,12 +45,12 @@ impl Services {
                 granted.any(|it| specs_on(it, id).any(|spec| auth.is_for(spec.container.image.registry())))
             });
         }
-        let here = projects.iter().flat_map(ProjectWorld::containers).filter(|it| it.host_id == *id);
-        let mut ways = Ways::default();
-        for replica in here {
+        let local = projects.iter().flat_map(ProjectSnapshot::containers).filter(|it| it.host_id == *id);
+        let mut departing = DepartingReplicas::default();
+        for replica in local {
             match replica.phase {
-                Phase::Removing => ways.leaves.push(replica.id.clone()),
-                Phase::Draining => drop(ways.drains.insert(replica.id.clone())),
+                Phase::Removing => departing.removing.push(replica.id.clone()),
+                Phase::Draining => drop(departing.draining.insert(replica.id.clone())),
                 Phase::Preparing | Phase::Starting | Phase::Serving => {}
             }
         }
@@ -60,16 +63,21 @@ impl Services {
             registries: &registries,
             unknown: self.live.unknown(id),
         });
-        self.ingress.snapshot().await?.fill(id, &self.sealer, &self.topology.get(), &mut state);
+        self.ingress.snapshot().await?.add_to_desired_state(
+            id,
+            &self.sealer,
+            &self.topology.get(),
+            &mut state,
+        );
         self.add_mesh(&mut state, id, &projects).await?;
-        Ok(Some((state, ways)))
+        Ok(Some((state, departing)))
     }
 
-    /// The contents of the files that replicas on a host see.
+    /// Decrypts the files that the replicas on a host mount.
     async fn contents(
         &self,
         host: &HostId,
-        projects: &[ProjectWorld],
+        projects: &[ProjectSnapshot],
     ) -> Result<BTreeMap<FileId, FileContent>, StoreError> {
         let mut wanted = BTreeSet::new();
         for project in projects {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use host_proto::DesiredState;
 use host_proto::id::{HostId, ProjectId};
 use host_proto::message::Facts;
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 use scheduler::mesh::Topology;
 use server_base::lock;
 use store::StoreError;
@@ -27,7 +27,7 @@ impl TopologyCache {
         lock(&self.current).clone()
     }
 
-    /// Has the controller rebuild it, after hosts or networks have changed.
+    /// Schedules a rebuild by the controller, after hosts or networks have changed.
     pub(crate) fn invalidate(&self) {
         self.is_fresh.store(false, Ordering::SeqCst);
         self.invalidated.notify_one();
@@ -36,7 +36,7 @@ impl TopologyCache {
 
 impl Services {
     /// Rebuilds the topology if it was invalidated or disagrees with `project`.
-    pub(super) async fn refresh_topology(&self, project: Option<&ProjectWorld>) -> Result<(), StoreError> {
+    pub(super) async fn refresh_topology(&self, project: Option<&ProjectSnapshot>) -> Result<(), StoreError> {
         let cache = &self.topology;
         if cache.is_fresh.swap(true, Ordering::SeqCst) && project.is_none_or(|it| cache.get().is_current(it))
         {
@@ -54,7 +54,7 @@ impl Services {
         let mut foreign = Vec::new();
         for host in hosts.iter().map(|it| &it.host).filter(|it| it.facts.wg.is_some()) {
             foreign.extend(crate::live::local_subnets(&host.facts));
-            foreign.extend(self.live.for_decisions(&host.id).taken.iter().map(|it| it.subnet));
+            foreign.extend(self.live.scheduler_inputs(&host.id).taken.iter().map(|it| it.subnet));
         }
         foreign.retain(|it| it.prefix > self.networks.prefix && it.overlaps(self.networks));
         let (topology, aliases) = Topology::build(hosts, self.networks, self.mesh, foreign);
@@ -64,7 +64,7 @@ impl Services {
         Ok(topology)
     }
 
-    /// A host has connected, possibly from another address or with another agent.
+    /// Updates the mesh after a host connects, possibly from a new address or with a new agent.
     pub(crate) async fn update_mesh_member(
         &self,
         id: &HostId,
@@ -92,7 +92,7 @@ impl Services {
         &self,
         state: &mut DesiredState,
         id: &HostId,
-        local: &[ProjectWorld],
+        local: &[ProjectSnapshot],
     ) -> Result<(), StoreError> {
         let topology = self.topology.get();
         let mut remote = Vec::new();

@@ -1,58 +1,58 @@
-//! What decisions look at: stored rows and the hosts as they are now, as `scheduler` wants them. Most decisions are about
-//! the hosts that a project is on already, and only those are read then: a step must not cost more the more hosts there are.
+//! Builds the scheduler's view of hosts from stored rows and live state. Most decisions concern only the hosts that a
+//! project already uses, so only those are loaded: the cost of a step must not grow with the fleet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use host_proto::id::{HostId, ProjectId, VolumeId};
-use host_proto::message::LeftVolume;
-use model::hosting::ProjectWorld;
-use scheduler::{Blocks, HostView};
+use host_proto::message::OrphanedVolume;
+use model::hosting::ProjectSnapshot;
+use scheduler::{HostSubnets, HostView};
 use store::StoreError;
 
 use super::Services;
 
-/// Which hosts, and what of them.
+/// Selects the hosts and details to load.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted<'a> {
-    /// Ports of other projects than this one are in the way.
+pub(crate) struct HostViewQuery<'a> {
+    /// The project being scheduled. Only other projects' ports count as conflicts.
     pub(crate) project: &'a ProjectId,
-    /// These hosts; `None`: all.
-    pub(crate) among: Option<BTreeSet<HostId>>,
-    /// Whether ports matter.
+    /// The hosts to load; `None` for all.
+    pub(crate) hosts: Option<BTreeSet<HostId>>,
+    /// Whether to load published ports.
     pub(crate) ports: bool,
 }
 
-impl<'a> Wanted<'a> {
-    /// The hosts that a project is on.
-    pub(crate) fn at_home(world: &'a ProjectWorld, ports: bool) -> Self {
-        let among = Some(world.hosts().into_iter().cloned().collect());
-        Self { project: &world.project.id, among, ports }
+impl<'a> HostViewQuery<'a> {
+    /// Selects the hosts that a project currently uses.
+    pub(crate) fn project_hosts(world: &'a ProjectSnapshot, ports: bool) -> Self {
+        let host_ids = Some(world.hosts().into_iter().cloned().collect());
+        Self { project: &world.project.id, hosts: host_ids, ports }
     }
 
-    /// All hosts instead.
-    pub(crate) fn everywhere(self) -> Self {
-        Self { among: None, ..self }
+    /// Widens the selection to all hosts.
+    pub(crate) fn all_hosts(self) -> Self {
+        Self { hosts: None, ..self }
     }
 }
 
 impl Services {
-    /// Hosts, with what other projects have on them.
-    pub(crate) async fn host_views(&self, wanted: &Wanted<'_>) -> Result<Vec<HostView>, StoreError> {
-        let among = wanted.among.as_ref().map(|ids| ids.iter().cloned().collect::<Vec<_>>());
-        if among.as_ref().is_some_and(Vec::is_empty) {
+    /// Loads host views, including other projects' resources on those hosts.
+    pub(crate) async fn host_views(&self, query: &HostViewQuery<'_>) -> Result<Vec<HostView>, StoreError> {
+        let host_ids = query.hosts.as_ref().map(|ids| ids.iter().cloned().collect::<Vec<_>>());
+        if host_ids.as_ref().is_some_and(Vec::is_empty) {
             return Ok(Vec::new());
         }
-        let loads = self.store.host_loads(among, wanted.ports).await?;
-        let left = self.left_volumes(loads.iter().map(|load| &load.host.id)).await?;
+        let loads = self.store.host_loads(host_ids, query.ports).await?;
+        let leftover = self.left_volumes(loads.iter().map(|load| &load.host.id)).await?;
         let views = loads.into_iter().map(|load| {
             let mut ports = BTreeMap::new();
-            for other in load.ports.iter().filter(|it| it.project_id != *wanted.project) {
+            for other in load.ports.iter().filter(|it| it.project_id != *query.project) {
                 for port in &other.spec.ports {
                     ports.insert((port.host, port.protocol.into()), other.service.clone());
                 }
             }
-            let live = self.live.for_decisions(&load.host.id);
+            let live = self.live.scheduler_inputs(&load.host.id);
             HostView {
                 presence: live.presence,
                 failed_over: self.live.monitor().is_failed_over(&load.host.id),
@@ -63,24 +63,24 @@ impl Services {
                 foreign_ports: live.foreign_ports,
                 items: live.items,
                 routes: live.routes,
-                closed: live.closed,
+                isolated: live.isolated,
                 drained: live.drained,
                 unknown: live.unknown,
-                left_volumes: left.get(&load.host.id).cloned(),
+                left_volumes: leftover.get(&load.host.id).cloned(),
                 inventory: load.inventory,
-                blocks: Blocks {
+                blocks: HostSubnets {
                     range: self.networks,
                     fleet: self.topology.get().subnets(),
-                    ours: load.networks.iter().map(|(_, it)| it.subnet).collect(),
-                    // Of several with one name, the oldest is joined.
+                    managed: load.networks.iter().map(|(_, it)| it.subnet).collect(),
+                    // If several networks share a name, the oldest is joined.
                     shared: load
                         .networks
                         .into_iter()
                         .rev()
-                        .filter(|(_, it)| it.project_id != *wanted.project)
+                        .filter(|(_, it)| it.project_id != *query.project)
                         .map(|(name, it)| (name, it.subnet))
                         .collect(),
-                    near: crate::live::local_subnets(&load.host.facts),
+                    local: crate::live::local_subnets(&load.host.facts),
                     planned: BTreeMap::new(),
                     taken: live.taken,
                     refused: live.refused,
@@ -91,25 +91,27 @@ impl Services {
         Ok(views.collect())
     }
 
-    /// What these hosts say they have of volumes, and nobody knows. A host is not believed that it has what belongs to a
-    /// project already.
+    /// Returns the volumes that these hosts report and the server does not know. Reports of volumes that already belong
+    /// to a project are ignored.
     pub(crate) async fn left_volumes(
         &self,
         hosts: impl Iterator<Item = &HostId>,
-    ) -> Result<BTreeMap<HostId, Vec<LeftVolume>>, StoreError> {
-        let said = hosts.filter_map(|id| Some((id.clone(), self.live.left_volumes(id)?)));
-        let said: Vec<(HostId, Arc<[LeftVolume]>)> = said.collect();
-        let ids: Vec<VolumeId> =
-            said.iter().flat_map(|(_, left)| left.iter().map(|it| it.volume_id.clone())).collect();
+    ) -> Result<BTreeMap<HostId, Vec<OrphanedVolume>>, StoreError> {
+        let reported = hosts.filter_map(|id| Some((id.clone(), self.live.left_volumes(id)?)));
+        let reported: Vec<(HostId, Arc<[OrphanedVolume]>)> = reported.collect();
+        let ids: Vec<VolumeId> = reported
+            .iter()
+            .flat_map(|(_, leftover)| leftover.iter().map(|it| it.volume_id.clone()))
+            .collect();
         let known = if ids.is_empty() { BTreeSet::new() } else { self.store.known_volumes(ids).await? };
-        let unknown = |left: &[LeftVolume]| {
-            left.iter().filter(|it| !known.contains(&it.volume_id)).cloned().collect::<Vec<_>>()
+        let unknown = |leftover: &[OrphanedVolume]| {
+            leftover.iter().filter(|it| !known.contains(&it.volume_id)).cloned().collect::<Vec<_>>()
         };
-        Ok(said.into_iter().map(|(id, left)| (id, unknown(&left))).collect())
+        Ok(reported.into_iter().map(|(id, leftover)| (id, unknown(&leftover))).collect())
     }
 }
 
 /// Whether any release of a project publishes ports.
-pub(crate) fn has_ports(world: &ProjectWorld) -> bool {
+pub(crate) fn has_ports(world: &ProjectSnapshot) -> bool {
     world.releases.values().any(|release| !release.spec.ports.is_empty())
 }

@@ -1,4 +1,4 @@
-//! Checks a stream request, picks the replica, writes the audit entry and asks the host.
+//! Validates a stream request, selects the replica, writes the audit entry and opens the stream on the host.
 
 use std::time::Duration;
 
@@ -8,20 +8,20 @@ use axum::response::IntoResponse;
 use host_proto::report::ReplicaState;
 use host_proto::stream::{ExecOpen, FEATURE, Reset, ResetCode, Stream, TcpOpen, TerminalSize};
 use host_proto::{Secret, ToAgent};
-use model::hosting::{Phase, ProjectWorld, Replica, Service};
+use model::hosting::{Phase, ProjectSnapshot, Replica, Service};
 use serde_json::json;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use tokio::sync::oneshot;
 
 use crate::Context;
-use crate::live::Errand;
-use crate::services::routes::services::one;
+use crate::live::LinkCommand;
+use crate::services::routes::services::find_service;
 
-/// How long a host may take to start a command or to connect.
-const OPEN_WITHIN: Duration = Duration::from_secs(45);
+/// Timeout for a host to start a command or connect.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Who asks, and about which service.
+/// The caller and the target service.
 pub(super) struct Client {
     pub(super) context: Context,
     pub(super) caller: Caller,
@@ -44,7 +44,7 @@ impl From<Reset> for Failure {
 }
 
 impl Failure {
-    async fn of(error: ApiError) -> Self {
+    async fn from_api_error(error: ApiError) -> Self {
         let (head, body) = error.into_response().into_parts();
         let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
         Self(
@@ -54,15 +54,15 @@ impl Failure {
     }
 }
 
-async fn checked<T>(result: Result<T, impl Into<ApiError>>) -> Result<T, Failure> {
+async fn map_failure<T>(result: Result<T, impl Into<ApiError>>) -> Result<T, Failure> {
     match result.map_err(Into::into) {
         Ok(value) => Ok(value),
-        Err(error) => Err(Failure::of(error).await),
+        Err(error) => Err(Failure::from_api_error(error).await),
     }
 }
 
 impl Client {
-    /// The `opened` event, and the stream unless it is a dry run.
+    /// Opens the stream. Returns the `opened` event, and the stream unless this is a dry run.
     pub(super) async fn open(
         &self,
         request: &StreamRequest,
@@ -74,20 +74,23 @@ impl Client {
             StreamRequest::Tcp(_) => return Err(Failure(422, "port must be 1 to 65535".to_owned())),
             _ => return Err(Failure(400, "the first message must be `exec` or `tcp`".to_owned())),
         };
-        let (world, service) = checked(one(context, project, name).await).await?;
+        let (world, service) = map_failure(find_service(context, project, name).await).await?;
         let replica = self.pick(&world, &service, number)?;
-        let host = checked(context.store.host(replica.host_id.as_str()).await).await?;
+        let host = map_failure(context.store.host(replica.host_id.as_str()).await).await?;
         let host = host.map_or_else(|| replica.host_id.to_string(), |host| host.name);
         match context.services.live.has_feature(&replica.host_id, FEATURE) {
             None => return Err(Failure(503, format!("host {host} is not connected"))),
             Some(false) => {
-                return Err(Failure(409, crate::upgrades::too_old(&host, "exec and port-forward")));
+                return Err(Failure(
+                    409,
+                    crate::upgrades::outdated_agent_message(&host, "exec and port-forward"),
+                ));
             }
             Some(true) => {}
         }
         let host_access = world.release_of(replica).is_some_and(crate::context::scope::has_host_access);
         if host_access {
-            checked(caller.require_unscoped("entering a service with host access")).await?;
+            map_failure(caller.require_unscoped("entering a service with host access")).await?;
         }
         if host_access && !allowed {
             let text =
@@ -96,13 +99,20 @@ impl Client {
         }
         let label = format!("{name}-{}", replica.number);
         let opened = StreamEvent::Opened { replica: label.clone(), host: host.clone() };
-        let Some((action, mut detail, message)) = order(request, replica) else { return Ok((opened, None)) };
-        (detail["replica"], detail["host"], detail["host_access"]) =
-            (label.into(), host.into(), host_access.into());
+        let Some((action, mut detail, message)) = open_message(request, replica) else {
+            return Ok((opened, None));
+        };
+        detail["replica"] = label.into();
+        detail["host"] = host.into();
+        detail["host_access"] = host_access.into();
+
         let entry = caller.entry(action, format!("service/{project}/{name}")).with(None, Some(detail));
-        checked(context.store.record_action(entry).await).await?;
-        let (answer, stream) = oneshot::channel();
-        context.services.live.errand(&replica.host_id, Errand::OpenStream(Box::new(message), answer));
+        map_failure(context.store.record_action(entry).await).await?;
+        let (reply, stream) = oneshot::channel();
+        context
+            .services
+            .live
+            .send_command(&replica.host_id, LinkCommand::OpenStream(Box::new(message), reply));
         let opening = async {
             let stream =
                 stream.await.map_err(|_| Failure(503, "the host is busy or disconnected".to_owned()))??;
@@ -110,14 +120,15 @@ impl Client {
             stream.recv().await?;
             Ok((opened, Some(stream)))
         };
-        let late = |_| Failure(504, "the host did not answer in time".to_owned());
-        tokio::time::timeout(OPEN_WITHIN, opening).await.map_err(late)?
+        let timed_out = |_| Failure(504, "the host did not answer in time".to_owned());
+        tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(timed_out)?
     }
 
-    /// The running replica that serves traffic on a connected host and has the lowest number, or the next best.
+    /// Selects a running replica, preferring one on a connected host, then one that serves traffic, then the lowest
+    /// number.
     fn pick<'w>(
         &self,
-        world: &'w ProjectWorld,
+        world: &'w ProjectSnapshot,
         service: &'w Service,
         number: Option<u32>,
     ) -> Result<&'w Replica, Failure> {
@@ -127,7 +138,7 @@ impl Client {
         if let (Some(number), true) = (number, all.is_empty()) {
             return Err(Failure(404, format!("{name} has no replica {number}; see `muster ps`")));
         }
-        let runs = |it: &&Replica| {
+        let is_running = |it: &&Replica| {
             let state = it.report.as_ref().map(|report| report.state);
             matches!(state, Some(ReplicaState::Starting | ReplicaState::Running | ReplicaState::Unhealthy))
         };
@@ -135,7 +146,7 @@ impl Client {
             let capable = self.context.services.live.has_feature(&it.host_id, FEATURE);
             (std::cmp::Reverse(capable), it.phase != Phase::Serving, it.number)
         };
-        let best = all.into_iter().filter(runs).min_by_key(rank);
+        let best = all.into_iter().filter(is_running).min_by_key(rank);
         best.ok_or_else(|| Failure(409, format!("{name} has no running replica; see `muster ps`")))
     }
 }
@@ -150,8 +161,11 @@ fn validate(exec: &ExecRequest) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The audit action and details, and the message for the host; `None` for a dry run.
-fn order(request: &StreamRequest, replica: &Replica) -> Option<(&'static str, serde_json::Value, ToAgent)> {
+/// Returns the audit action and details, and the message for the host; `None` for a dry run.
+fn open_message(
+    request: &StreamRequest,
+    replica: &Replica,
+) -> Option<(&'static str, serde_json::Value, ToAgent)> {
     let (stream_id, replica_id) = (0, replica.id.clone());
     match request {
         StreamRequest::Exec(exec) => {
@@ -170,7 +184,7 @@ fn order(request: &StreamRequest, replica: &Replica) -> Option<(&'static str, se
     }
 }
 
-/// A terminal without a size gets the usual one.
+/// Converts a terminal size, defaulting to 80x24.
 pub(super) fn size(size: api::streams::TerminalSize) -> TerminalSize {
     match (size.cols, size.rows) {
         (0, _) | (_, 0) => TerminalSize { cols: 80, rows: 24 },

@@ -21,14 +21,14 @@ use super::open::{Client, Failure, size};
 
 /// The size of the WebSocket's read and write buffers. One chunk of output or two of the CLI's messages fit.
 pub(super) const BUFFER: usize = 80 << 10;
-/// The longest text message: a command with its environment.
+/// Maximum size of a text message, which is largest for a command with its environment.
 const MAX_TEXT: usize = 128 << 10;
-/// How long a client may take to send its request.
-const REQUEST_WITHIN: Duration = Duration::from_secs(10);
-/// How often an idle stream is written to. That keeps proxies from closing it, and finds a client that is gone.
+/// Timeout for the client to send its request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Keep-alive interval for idle streams. It stops proxies from closing them and detects disconnected clients.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// How often access is checked, besides whenever somebody's is taken away.
-const RECHECK: Duration = Duration::from_secs(15);
+/// Interval between access checks, in addition to a check whenever anyone's access is reduced.
+const ACCESS_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a client may take to read the end of its output.
 const LINGER: Duration = Duration::from_secs(300);
 
@@ -40,7 +40,7 @@ pub(super) async fn serve(client: &Client, socket: HttpWebSocket) {
         () = revoked(client) => Err(Failure(403, "your access was revoked or has expired".to_owned())),
         () = stopped(&mut stopping) => Err(Failure(503, "the server is shutting down".to_owned())),
     };
-    let goodbye = async {
+    let close = async {
         if let Err(Failure(status, message)) = result {
             let _ = send(&mut sink, &StreamEvent::Error { status, message }).await;
         }
@@ -48,7 +48,7 @@ pub(super) async fn serve(client: &Client, socket: HttpWebSocket) {
     };
     // Closing a socket with unread input resets it, and the client would lose the end of its output.
     let drain = async { while frames.next().await.is_some_and(|frame| frame.opcode() != OpCode::Close) {} };
-    let _ = timeout(LINGER, async { tokio::join!(goodbye, drain) }).await;
+    let _ = timeout(LINGER, async { tokio::join!(close, drain) }).await;
 }
 
 async fn relay(
@@ -58,7 +58,7 @@ async fn relay(
 ) -> Result<(), Failure> {
     let mut messages =
         frames.filter(|frame| std::future::ready(!matches!(frame.opcode(), OpCode::Ping | OpCode::Pong)));
-    let first = timeout(REQUEST_WITHIN, messages.next()).await.ok().flatten();
+    let first = timeout(REQUEST_TIMEOUT, messages.next()).await.ok().flatten();
     let request = parse(&first.ok_or_else(|| Failure(408, "no request within 10 s".to_owned()))?)?;
     let (opened, stream) = client.open(&request).await?;
     send(sink, &opened).await?;
@@ -66,33 +66,33 @@ async fn relay(
     // A tunnel ends with its second end of file, an exec with its exit code.
     let half_closed = AtomicBool::new(false);
     let is_tunnel = matches!(request, StreamRequest::Tcp(_));
-    let ends = || is_tunnel && half_closed.swap(true, Ordering::Relaxed);
+    let on_eof = || is_tunnel && half_closed.swap(true, Ordering::Relaxed);
     tokio::select! {
-        result = download(&stream, sink, ends) => result,
-        result = upload(&stream, &mut messages, ends) => result,
+        result = download(&stream, sink, on_eof) => result,
+        result = upload(&stream, &mut messages, on_eof) => result,
     }
 }
 
 async fn download(
     stream: &Stream,
     sink: &mut (impl Sink<Frame> + Unpin),
-    ends: impl Fn() -> bool,
+    on_eof: impl Fn() -> bool,
 ) -> Result<(), Failure> {
     loop {
         // Not a ping: a client that is blocked on its input could not answer it.
         let Ok(payload) = timeout(KEEP_ALIVE, stream.recv()).await else {
-            put(sink, Frame::pong(Bytes::new())).await?;
+            send_frame(sink, Frame::pong(Bytes::new())).await?;
             continue;
         };
         match payload? {
             Payload::Data(channel, data) => {
                 let kind = if channel == Channel::Err { STDERR } else { STDOUT };
-                put(sink, Frame::binary([&[kind][..], &data].concat())).await?;
+                send_frame(sink, Frame::binary([&[kind][..], &data].concat())).await?;
             }
             Payload::Exit(code) => return send(sink, &StreamEvent::Exit { code }).await,
             _ => {
                 send(sink, &StreamEvent::Eof).await?;
-                if ends() {
+                if on_eof() {
                     return Ok(());
                 }
             }
@@ -103,7 +103,7 @@ async fn download(
 async fn upload(
     stream: &Stream,
     messages: &mut (impl futures_util::Stream<Item = Frame> + Unpin),
-    ends: impl Fn() -> bool,
+    on_eof: impl Fn() -> bool,
 ) -> Result<(), Failure> {
     let mut open = true;
     while let Some(frame) = messages.next().await.filter(|frame| frame.opcode() != OpCode::Close) {
@@ -116,7 +116,7 @@ async fn upload(
             StreamRequest::Eof if open => {
                 open = false;
                 stream.notify(Payload::Eof);
-                if ends() {
+                if on_eof() {
                     break;
                 }
             }
@@ -143,25 +143,25 @@ fn parse(frame: &Frame) -> Result<StreamRequest, Failure> {
 }
 
 async fn send(sink: &mut (impl Sink<Frame> + Unpin), event: &StreamEvent) -> Result<(), Failure> {
-    put(sink, Frame::text(serde_json::to_string(event).unwrap_or_default())).await
+    send_frame(sink, Frame::text(serde_json::to_string(event).unwrap_or_default())).await
 }
 
-async fn put(sink: &mut (impl Sink<Frame> + Unpin), frame: Frame) -> Result<(), Failure> {
+async fn send_frame(sink: &mut (impl Sink<Frame> + Unpin), frame: Frame) -> Result<(), Failure> {
     sink.send(frame).await.map_err(|_| Failure(400, "the client is gone".to_owned()))
 }
 
 /// Waits until the caller is no longer an operator.
 async fn revoked(client: &Client) {
-    let mut less_access = client.context.less_access.subscribe();
+    let mut access_reduced = client.context.access_changed.subscribe();
     loop {
-        match Access::of(&client.context.store, client.caller.presented(), clock::now()).await {
+        match Access::authenticate(&client.context.store, client.caller.presented(), clock::now()).await {
             Ok(Some(access)) if access.scope() != client.caller.scope() => return,
-            Ok(Some(Access::Person(session))) if session.role >= Role::Operator => {}
-            Ok(Some(Access::Program(access))) if access.role >= Role::Operator => {}
-            // A busy database revokes nothing.
+            Ok(Some(Access::Session(session))) if session.role >= Role::Operator => {}
+            Ok(Some(Access::ApiToken(access))) if access.role >= Role::Operator => {}
+            // A database error does not revoke access.
             Err(_) => {}
             Ok(_) => return,
         }
-        let _ = timeout(RECHECK, less_access.changed()).await;
+        let _ = timeout(ACCESS_CHECK_INTERVAL, access_reduced.changed()).await;
     }
 }

@@ -91,8 +91,9 @@ async fn log(
     let mut log = TaskLog::default();
     log.next_offset = offset + bytes.len() as u64;
     log.complete = task.outcome.is_some() && log.next_offset >= task.log_size;
-    (log.text, log.task) =
-        (String::from_utf8_lossy(&bytes).into_owned(), json(&context, &caller, &task).await?);
+    log.text = String::from_utf8_lossy(&bytes).into_owned();
+    log.task = json(&context, &caller, &task).await?;
+
     Ok(Json(log))
 }
 
@@ -132,22 +133,28 @@ pub(crate) async fn list_json(
     Ok(list)
 }
 
-/// A task for the API. Commands can hold secrets, so viewers do not see them.
+/// Converts a task to its API representation. Commands can contain secrets, so they are hidden from viewers.
 pub(crate) async fn json(context: &Context, caller: &Caller, task: &Task) -> Result<TaskJson, ApiError> {
     let mut json = TaskJson::default();
     if let Some(id) = &task.host_id {
         json.host = Some(context.store.host(id.as_str()).await?.map_or_else(|| id.to_string(), |it| it.name));
     }
-    (json.id, json.kind) = (task.id.to_string(), task.kind.as_str().to_owned());
-    (json.project, json.service) = (task.project.clone(), task.service.clone());
+    json.id = task.id.to_string();
+    json.kind = task.kind.as_str().to_owned();
+    json.project = task.project.clone();
+    json.service = task.service.clone();
+
     json.name = Some(task.name.clone()).filter(|it| !it.is_empty() && task.kind != TaskKind::Build);
-    (json.state, json.cancelling) = (task.state().to_owned(), task.cancelling);
+    json.state = task.state().to_owned();
+    json.cancelling = task.cancelling;
     json.command = task.details.command.clone().filter(|_| caller.require(Role::Operator).is_ok());
     json.exit_code = task.outcome.as_ref().and_then(|it| it.exit_code);
     json.error = task.outcome.as_ref().and_then(|it| it.error.clone());
     caller.hide_task_output(&mut json.error);
-    (json.image, json.created_by) = (task.image(), task.created_by.clone());
+    json.image = task.image();
+    json.created_by = task.created_by.clone();
     json.created_at = rfc3339(task.created_at);
-    (json.started_at, json.finished_at) = (task.started_at.map(rfc3339), task.finished_at.map(rfc3339));
+    json.started_at = task.started_at.map(rfc3339);
+    json.finished_at = task.finished_at.map(rfc3339);
     Ok(json)
 }

@@ -19,7 +19,7 @@ use store::hosting::upgrades::{Binary, HostProgress, HostState, Plan, Upgrade};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{too_old, waves};
+use super::{outdated_agent_message, waves};
 use crate::Context;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
@@ -109,11 +109,11 @@ async fn start(
         finished_at: None,
     };
     if new.dry_run {
-        return Ok((StatusCode::OK, Json(shown(upgrade))));
+        return Ok((StatusCode::OK, Json(upgrade_json(upgrade))));
     }
     upgrade.id = context.store.begin_upgrade(upgrade.plan.clone(), entry).await?.ok_or_else(busy)?;
     context.services.live.upgrade_started.notify_one();
-    Ok((StatusCode::CREATED, Json(shown(upgrade))))
+    Ok((StatusCode::CREATED, Json(upgrade_json(upgrade))))
 }
 
 async fn binaries(context: &Context, new: &NewHostUpgrade) -> Result<Vec<Binary>, ApiError> {
@@ -146,7 +146,7 @@ async fn binaries(context: &Context, new: &NewHostUpgrade) -> Result<Vec<Binary>
     Ok(all)
 }
 
-/// The hosts in order. One that cannot be upgraded is skipped, or is an error if it was named.
+/// Returns the hosts in upgrade order. A host that cannot be upgraded is skipped, or is an error if it was named.
 async fn hosts(context: &Context, new: &NewHostUpgrade) -> Result<Vec<HostProgress>, ApiError> {
     let all = context.store.hosts().await?;
     let mut chosen: Vec<&Host> = if new.hosts.is_empty() { all.iter().collect() } else { Vec::new() };
@@ -161,7 +161,7 @@ async fn hosts(context: &Context, new: &NewHostUpgrade) -> Result<Vec<HostProgre
         let (name, arch) = (host.name.clone(), host.facts.arch.clone());
         let reason = match context.services.live.has_feature(&host.id, FEATURE) {
             None => Some(format!("{name} is not connected")),
-            Some(false) => Some(too_old(&name, "self-upgrade")),
+            Some(false) => Some(outdated_agent_message(&name, "self-upgrade")),
             Some(true) => (!new.binaries.iter().any(|it| it.arch == arch))
                 .then(|| format!("{name} needs a binary for {arch}")),
         };
@@ -195,7 +195,7 @@ async fn hosts(context: &Context, new: &NewHostUpgrade) -> Result<Vec<HostProgre
     responses((status = OK, description = "The upgrades, newest first.", body = HostUpgradeList)))]
 async fn list(State(context): State<Context>, _: Caller) -> Result<Json<HostUpgradeList>, ApiError> {
     let mut list = HostUpgradeList::default();
-    list.items = context.store.upgrades(None, 20).await?.into_iter().map(shown).collect();
+    list.items = context.store.upgrades(None, 20).await?.into_iter().map(upgrade_json).collect();
     Ok(Json(list))
 }
 
@@ -208,7 +208,7 @@ async fn show(
     _: Caller,
     PathPart(id): PathPart,
 ) -> Result<Json<HostUpgrade>, ApiError> {
-    Ok(Json(shown(find(&context, &id).await?)))
+    Ok(Json(upgrade_json(find(&context, &id).await?)))
 }
 
 /// Cancels an upgrade: the current wave finishes, and no other starts. Requires the admin role.
@@ -224,7 +224,7 @@ async fn cancel(
     let upgrade = find(&context, &id).await?;
     let entry = caller.entry("host-upgrade.cancel", format!("host-upgrade/{}", upgrade.id));
     match context.store.cancel_upgrade(upgrade.id, entry).await? {
-        true => Ok(Json(shown(upgrade))),
+        true => Ok(Json(upgrade_json(upgrade))),
         false => Err(ApiError::conflict(format!("upgrade {} has already ended", upgrade.id))),
     }
 }
@@ -252,26 +252,35 @@ fn host_state(state: HostState) -> HostUpgradeState {
     }
 }
 
-fn shown(upgrade: Upgrade) -> HostUpgrade {
-    let mut shown = HostUpgrade::default();
+fn upgrade_json(upgrade: Upgrade) -> HostUpgrade {
+    let mut json = HostUpgrade::default();
     let state = upgrade
         .finished_at
         .map_or(UpgradeState::Running, |_| waves::outcome(&upgrade.plan, upgrade.cancelled));
-    (shown.id, shown.state, shown.created_by) = (upgrade.id, state.into(), upgrade.created_by);
-    (shown.created_at, shown.finished_at) =
-        (clock::rfc3339(upgrade.created_at), upgrade.finished_at.map(clock::rfc3339));
+    json.id = upgrade.id;
+    json.state = state.into();
+    json.created_by = upgrade.created_by;
+    json.created_at = clock::rfc3339(upgrade.created_at);
+    json.finished_at = upgrade.finished_at.map(clock::rfc3339);
+
     for binary in upgrade.plan.binaries {
         let mut item = AgentBinary::default();
-        (item.arch, item.sha256, item.signature) = (binary.arch, binary.sha256, binary.signature);
-        shown.binaries.push(item);
+        item.arch = binary.arch;
+        item.sha256 = binary.sha256;
+        item.signature = binary.signature;
+        json.binaries.push(item);
     }
     for host in upgrade.plan.hosts {
         let mut item = UpgradedHost::default();
         item.state = host_state(host.state).into();
-        (item.id, item.name, item.wave, item.reason) =
-            (host.id.to_string(), host.name, host.wave, host.reason);
-        (item.from_version, item.to_version) = (host.from_version, host.to_version);
-        shown.hosts.push(item);
+        item.id = host.id.to_string();
+        item.name = host.name;
+        item.wave = host.wave;
+        item.reason = host.reason;
+        item.from_version = host.from_version;
+        item.to_version = host.to_version;
+
+        json.hosts.push(item);
     }
-    shown
+    json
 }

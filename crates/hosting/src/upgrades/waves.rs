@@ -1,4 +1,4 @@
-//! The pure decisions of an upgrade: one host, then a tenth, then the rest in batches, stopping at the first failure.
+//! Pure upgrade logic: one host, then a tenth, then the rest in batches, stopping at the first failure.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use model::states::UpgradeState;
 use store::hosting::upgrades::HostState::{Pending, Skipped, Started};
 use store::hosting::upgrades::{HostProgress, Plan};
 
-/// How much longer than the trial's timeout a host may be silent.
-const SILENCE: Duration = Duration::from_secs(120);
-/// How often an unchanged answer is written down.
-const HEARTBEAT: Duration = Duration::from_secs(30);
+/// How long a host may stay unresponsive beyond the upgrade's confirmation timeout.
+const UNRESPONSIVE_GRACE: Duration = Duration::from_secs(120);
+/// Interval at which an unchanged status is persisted.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Whether a host can be told to upgrade.
+/// Whether a host can receive an upgrade request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum Readiness {
     Ready,
-    /// It is expected to reconnect.
-    Awaited,
+    /// The host is expected to reconnect.
+    Reconnecting,
     Offline,
 }
 
@@ -40,10 +40,10 @@ pub(super) fn outcome(plan: &Plan, cancelled: bool) -> UpgradeState {
     }
 }
 
-/// Applies a host's answer, or its silence. Time in which the server was down does not count.
+/// Applies a host's status response, or the lack of one. Server downtime does not count towards the timeout.
 pub(super) fn observe(
     host: &mut HostProgress,
-    answer: Option<UpgradeStatus>,
+    response: Option<UpgradeStatus>,
     timeout_s: u32,
     now: UnixMillis,
     uptime: Duration,
@@ -52,15 +52,16 @@ pub(super) fn observe(
         return;
     }
     let silence = now.since(UnixMillis(host.heard_at));
-    match answer {
+    match response {
         Some(status) => {
-            if silence >= HEARTBEAT || host.state != Started(status.phase) {
+            if silence >= HEARTBEAT_INTERVAL || host.state != Started(status.phase) {
                 host.heard_at = now.0;
             }
-            (host.state, host.to_version, host.reason) =
-                (Started(status.phase), status.version, status.error);
+            host.state = Started(status.phase);
+            host.to_version = status.version;
+            host.reason = status.error;
         }
-        None if silence.min(uptime) > SILENCE + Duration::from_secs(timeout_s.into()) => {
+        None if silence.min(uptime) > UNRESPONSIVE_GRACE + Duration::from_secs(timeout_s.into()) => {
             host.state = Started(Failed);
             host.reason = Some("the host stopped answering; check its version when it is back".to_owned());
         }
@@ -73,7 +74,7 @@ pub(super) fn step(
     plan: &mut Plan,
     cancelled: bool,
     now: UnixMillis,
-    reach: impl Fn(&HostProgress) -> Reach,
+    readiness: impl Fn(&HostProgress) -> Readiness,
 ) -> bool {
     if plan.hosts.iter().any(is_active) {
         return false;
@@ -83,25 +84,27 @@ pub(super) fn step(
         UpgradeState::Cancelled => Some("the upgrade was cancelled"),
         _ => None,
     };
-    // Only a host that switched binaries proves anything.
-    let proven = plan.hosts.iter().filter(|it| it.state == Started(Upgraded)).count();
+    // Only a host that switched binaries shows that the new one works.
+    let upgraded = plan.hosts.iter().filter(|it| it.state == Started(Upgraded)).count();
     let tenth = plan.hosts.iter().filter(|it| it.state != Skipped).count().div_ceil(10);
-    let size = match proven {
+    let size = match upgraded {
         0 => 1,
         1 => tenth,
         _ => usize::MAX,
     };
-    let mut room = size.min(plan.batch_size as usize);
+    let mut remaining = size.min(plan.batch_size as usize);
     let wave = plan.hosts.iter().filter_map(|it| it.wave).max().unwrap_or(0) + 1;
     for host in plan.hosts.iter_mut().filter(|it| it.state == Pending) {
-        match (stop, reach(host)) {
+        match (stop, readiness(host)) {
             (Some(reason), _) => (host.state, host.reason) = (Skipped, Some(reason.to_owned())),
-            _ if room == 0 => break,
-            (None, Reach::Offline) => (host.state, host.reason) = (Skipped, Some("offline".to_owned())),
-            (None, Reach::Awaited) => {}
-            (None, Reach::Ready) => {
-                (host.state, host.wave, host.heard_at) = (Started(Downloading), Some(wave), now.0);
-                room -= 1;
+            _ if remaining == 0 => break,
+            (None, Readiness::Offline) => (host.state, host.reason) = (Skipped, Some("offline".to_owned())),
+            (None, Readiness::Reconnecting) => {}
+            (None, Readiness::Ready) => {
+                host.state = Started(Downloading);
+                host.wave = Some(wave);
+                host.heard_at = now.0;
+                remaining -= 1;
             }
         }
     }
@@ -129,14 +132,15 @@ mod tests {
         Plan { binaries: Vec::new(), batch_size, timeout_seconds: 60, hosts: (1..=hosts).map(host).collect() }
     }
 
-    /// The sizes of the waves, when each host ends as `result` says.
+    /// Runs an upgrade in which each host ends in the phase that `result` returns, and returns the wave sizes.
     fn waves(plan: &mut Plan, result: impl Fn(&str) -> UpgradePhase) -> Vec<usize> {
-        let reach = |host: &HostProgress| if host.name == "h40" { Reach::Offline } else { Reach::Ready };
+        let readiness =
+            |host: &HostProgress| if host.name == "h40" { Readiness::Offline } else { Readiness::Ready };
         let mut sizes = Vec::new();
-        while !step(plan, false, UnixMillis(0), reach) {
+        while !step(plan, false, UnixMillis(0), readiness) {
             let waiting = plan.clone();
             assert!(
-                !step(plan, false, UnixMillis(0), reach) && *plan == waiting,
+                !step(plan, false, UnixMillis(0), readiness) && *plan == waiting,
                 "a wave waits for the one before"
             );
             let active = plan.hosts.iter_mut().filter(|it| is_active(it));
@@ -167,17 +171,17 @@ mod tests {
     #[test]
     fn a_cancelled_upgrade_finishes_its_wave() {
         let mut plan = plan(3, 50);
-        step(&mut plan, false, UnixMillis(0), |_| Reach::Ready);
-        assert!(!step(&mut plan, true, UnixMillis(0), |_| Reach::Ready));
+        step(&mut plan, false, UnixMillis(0), |_| Readiness::Ready);
+        assert!(!step(&mut plan, true, UnixMillis(0), |_| Readiness::Ready));
         plan.hosts[0].state = Started(Upgraded);
-        assert!(step(&mut plan, true, UnixMillis(0), |_| Reach::Ready));
+        assert!(step(&mut plan, true, UnixMillis(0), |_| Readiness::Ready));
         assert_eq!((plan.hosts[2].state, outcome(&plan, true).as_str()), (Skipped, "cancelled"));
     }
 
     #[test]
-    fn a_silent_host_fails_but_not_for_the_time_that_the_server_was_down() {
+    fn unresponsive_host_fails_excluding_server_downtime() {
         let mut plan = plan(1, 50);
-        step(&mut plan, false, UnixMillis(0), |_| Reach::Ready);
+        step(&mut plan, false, UnixMillis(0), |_| Readiness::Ready);
         let (host, later) = (&mut plan.hosts[0], UnixMillis(3_600_000));
         observe(host, None, 60, later, Duration::from_secs(180));
         assert!(is_active(host));

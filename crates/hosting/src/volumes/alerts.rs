@@ -9,20 +9,22 @@ use store::{Store, StoreError};
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
 
 pub(crate) async fn overdue(store: Store) -> Result<Vec<Condition>, StoreError> {
-    let mut found = Vec::new();
+    let mut conditions = Vec::new();
     for schedule in store.records::<ScheduleRecord>(Filter::Project(None)).await? {
         let backups = store.records(Filter::Project(Some(schedule.project.clone()))).await?;
-        found.extend(condition(&schedule, &backups, clock::now()));
+        conditions.extend(condition(&schedule, &backups, clock::now()));
     }
-    Ok(found)
+    Ok(conditions)
 }
 
 fn condition(schedule: &ScheduleRecord, backups: &[BackupRecord], now: UnixMillis) -> Option<Condition> {
-    let good = backups.iter().filter(|it| it.volume == schedule.volume && it.state == BackupState::Succeeded);
-    let (last, cron, subject) = (good.map(|it| it.created_at).max(), schedule.schedule()?, schedule.id());
+    let succeeded =
+        backups.iter().filter(|it| it.volume == schedule.volume && it.state == BackupState::Succeeded);
+    let (last, cron, subject) =
+        (succeeded.map(|it| it.created_at).max(), schedule.schedule()?, schedule.id());
     let due_after = |at: i64| cron.next(UnixMillis(at)).filter(|due| *due <= now);
     due_after(last.unwrap_or(0))?;
-    // Setting the schedule again is no backup, and makes none overdue.
+    // Setting the schedule again neither counts as a backup nor makes one overdue.
     let Some(due) = due_after(last.unwrap_or(0).max(schedule.set_at)) else {
         return Some(Condition::unknown(Rule::BackupOverdue, subject));
     };
@@ -41,8 +43,8 @@ mod tests {
     const HOUR: i64 = 3_600_000;
 
     #[test]
-    fn a_backup_is_overdue_from_the_first_occurrence_after_the_last_good_one() {
-        let look = |set_at, state| {
+    fn backup_is_overdue_from_first_occurrence_after_last_success() {
+        let evaluate = |set_at, state| {
             let schedule = ScheduleRecord {
                 project: "shop".to_owned(),
                 volume: "data".to_owned(),
@@ -62,10 +64,10 @@ mod tests {
             let backups = [backup(3, BackupState::Succeeded), backup(27, state)];
             condition(&schedule, &backups, UnixMillis(30 * HOUR)).map(|it| (it.since, it.is_unknown))
         };
-        assert_eq!(look(0, BackupState::Succeeded), None);
+        assert_eq!(evaluate(0, BackupState::Succeeded), None);
         for state in [BackupState::Failed, BackupState::Uploading, BackupState::Missing] {
-            assert_eq!(look(0, state), Some((Some(UnixMillis(27 * HOUR)), false)));
+            assert_eq!(evaluate(0, state), Some((Some(UnixMillis(27 * HOUR)), false)));
         }
-        assert_eq!(look(29 * HOUR, BackupState::Failed), Some((None, true)));
+        assert_eq!(evaluate(29 * HOUR, BackupState::Failed), Some((None, true)));
     }
 }

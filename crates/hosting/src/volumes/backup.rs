@@ -1,4 +1,4 @@
-//! The life of a backup: running on a host, uploading until it is verified at the target (H56, H57), and deletion.
+//! Backup lifecycle: running on a host, uploading until verified at the target (H56, H57), and deletion.
 
 use api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
 use host_proto::Secret;
@@ -6,9 +6,12 @@ use host_proto::desired::VolumeKind;
 use host_proto::report::ReplicaState;
 use host_proto::task::backup::{Backup, Data, XATTRS};
 use host_proto::task::{Outcome, Work};
-use model::hosting::{ProjectWorld, Replica, Task, TaskKind, VolumePlace};
+use model::hosting::ProjectSnapshot;
+use model::hosting::VolumePlacement;
+use model::hosting::{Replica, Task, TaskKind};
 use scheduler::Presence;
-use scheduler::restore::{RESTORING, plain_name, users};
+use scheduler::restore::base_name;
+use scheduler::restore::{RESTORING, users};
 use serde_json::json;
 use server_base::blobs::location::BlobLocation;
 use server_base::blobs::s3::describe;
@@ -21,7 +24,7 @@ use store::{AuditEntry, StoreError};
 
 use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use super::target::{TargetRecord, remote};
-use super::{changed, invalid, scan, schedule, transfer};
+use super::{invalid, notify_changed, scan, schedule, transfer};
 use crate::Context;
 
 const MAX_COMMAND: usize = 8192;
@@ -66,7 +69,7 @@ pub(super) fn check_command(field: &str, command: &str) -> Result<(), ApiError> 
     }
 }
 
-/// Where a target keeps its files.
+/// Returns the location where a target stores its files.
 pub(super) async fn target_location(context: &Context, name: &str) -> Result<String, ApiError> {
     if name == SERVER_TARGET {
         if let bucket @ BlobLocation::S3 { .. } = context.blobs.backend().location() {
@@ -80,13 +83,14 @@ pub(super) async fn target_location(context: &Context, name: &str) -> Result<Str
     Ok(context.store.record::<TargetRecord>(name).await?.ok_or_else(unknown)?.location)
 }
 
-/// The one volume with a name or ID, if it can be backed up in a mode.
+/// Finds the single volume with a name or ID, and checks that it can be backed up in `mode`.
 pub(super) fn find_volume<'a>(
-    world: &'a ProjectWorld,
+    world: &'a ProjectSnapshot,
     name: &str,
     mode: Option<BackupMode>,
-) -> Result<&'a VolumePlace, ApiError> {
-    let named = |it: &&VolumePlace| !it.doomed && (it.spec.name == name || it.id.as_str() == name);
+) -> Result<&'a VolumePlacement, ApiError> {
+    let named =
+        |it: &&VolumePlacement| !it.pending_deletion && (it.spec.name == name || it.id.as_str() == name);
     let volume = match world.volumes.iter().filter(named).collect::<Vec<_>>()[..] {
         [one] if !one.spec.name.starts_with(RESTORING) => one,
         [_, _, ..] => {
@@ -112,7 +116,7 @@ pub(super) fn find_volume<'a>(
     }
 }
 
-/// A backup that has not started.
+/// Creates the record of a backup that has not started.
 pub(super) fn record(
     request: &NewBackup,
     entry: &AuditEntry,
@@ -132,7 +136,7 @@ pub(super) fn record(
     })
 }
 
-/// Hands a backup to the volume's host.
+/// Dispatches a backup to the volume's host.
 pub(super) async fn start(
     context: &Context,
     mut request: NewBackup,
@@ -141,8 +145,7 @@ pub(super) async fn start(
 ) -> Result<BackupRecord, ApiError> {
     let _changes = context.backups.changes.lock().await;
     let world = super::project(context, &request.project).await?;
-    let name =
-        plain_name(&find_volume(&world, &request.volume, Some(BackupMode::Dump))?.spec.name).to_owned();
+    let name = base_name(&find_volume(&world, &request.volume, Some(BackupMode::Dump))?.spec.name).to_owned();
     let schedule = context.store.record::<ScheduleRecord>(&format!("{}/{name}", world.project.name)).await?;
     request.options = resolve(request.options, schedule.map(|it| it.options).unwrap_or_default())?;
     let volume = find_volume(&world, &request.volume, request.options.mode)?;
@@ -178,13 +181,14 @@ pub(super) async fn start(
         Work::Backup(Backup { backup_id: backup.id.clone(), source, stop: backup.mode == BackupMode::Stop });
     let writes = super::launch(context, task, &volume.host_id, work)?;
     let after = json!({ "backup": backup.id, "options": request.options });
-    let entry = entry.about(format!("volume/{}/{}", backup.project, backup.volume)).with(None, Some(after));
+    let entry =
+        entry.with_object(format!("volume/{}/{}", backup.project, backup.volume)).with(None, Some(after));
     context.store.put_record(backup.clone(), writes, Some(entry), clock::now()).await?;
-    changed(context, &backup.project);
+    notify_changed(context, &backup.project);
     Ok(backup)
 }
 
-/// Refuses a second backup of a volume, and one of a volume that a restore may not have filled.
+/// Rejects a concurrent backup of a volume, and a backup of a volume that a restore may not have filled yet.
 async fn require_idle(context: &Context, new: &BackupRecord) -> Result<(), ApiError> {
     let backups: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
@@ -203,14 +207,14 @@ async fn require_idle(context: &Context, new: &BackupRecord) -> Result<(), ApiEr
 }
 
 fn dump_replica<'a>(
-    world: &'a ProjectWorld,
-    volume: &'a VolumePlace,
+    world: &'a ProjectSnapshot,
+    volume: &'a VolumePlacement,
     service: Option<&str>,
 ) -> Result<&'a Replica, ApiError> {
     let named =
         |it: &Replica| service.is_none_or(|name| world.service_of(it).is_some_and(|it| it.name == name));
     let running: Vec<_> = users(world, volume)
-        .filter(|it| it.stays() && it.state() == ReplicaState::Running && named(it))
+        .filter(|it| it.is_active() && it.state() == ReplicaState::Running && named(it))
         .collect();
     match running.first() {
         Some(first) if running.iter().all(|it| it.service_id == first.service_id) => Ok(first),
@@ -222,8 +226,8 @@ fn dump_replica<'a>(
     }
 }
 
-/// A name as it appears in a key.
-pub(super) fn plain(text: &str) -> String {
+/// Sanitizes a name for use in an object key.
+pub(super) fn key_segment(text: &str) -> String {
     text.chars().map(|it| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' }).take(128).collect()
 }
 
@@ -231,15 +235,20 @@ pub(super) fn plain(text: &str) -> String {
 fn key(backup: &BackupRecord) -> String {
     let time = clock::rfc3339(model::UnixMillis(backup.created_at)).replace(['-', ':'], "");
     let format = if backup.mode == BackupMode::Dump { "dump" } else { "tar" };
-    format!("{}/{}/{time:.15}Z-{}.{format}.zst.age", plain(&backup.project), plain(&backup.volume), backup.id)
+    format!(
+        "{}/{}/{time:.15}Z-{}.{format}.zst.age",
+        key_segment(&backup.project),
+        key_segment(&backup.volume),
+        backup.id
+    )
 }
 
-/// Moves a running backup on once its host has reported.
+/// Advances a running backup once its host has reported.
 pub(super) async fn await_host(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
     let Some((task, host)) = &backup.task else { return Ok(()) };
     let outcome = match super::outcome(context, task).await? {
         Some(outcome) => outcome,
-        None if backup.file.is_none() && context.services.live.presence(host) == Presence::Gone => {
+        None if backup.file.is_none() && context.services.live.presence(host) == Presence::Offline => {
             context
                 .store
                 .write_tasks(vec![TaskWrite::Cancel(task.clone())], Vec::new(), clock::now())
@@ -249,26 +258,29 @@ pub(super) async fn await_host(context: &Context, backup: &BackupRecord) -> Resu
         None => return Ok(()),
     };
     let (digest, xattrs, failure) = (outcome.digest.clone(), outcome.xattrs, super::failure(outcome));
-    let end = move |it: &mut BackupRecord| {
+    let finish = move |it: &mut BackupRecord| {
         let was_running = it.state == BackupState::Running;
         let received = it.file.as_ref().is_some_and(|it| Some(&it.content_digest) == digest.as_ref());
         it.error = failure
             .clone()
             .or_else(|| (!received).then(|| "the server did not receive what the host sent".into()));
-        (it.state, it.xattrs) = (BackupState::Uploading, xattrs);
+        it.state = BackupState::Uploading;
+        it.xattrs = xattrs;
         if it.error.is_some() {
-            (it.state, it.file, it.finished_at) = (BackupState::Failed, None, Some(clock::now().0));
+            it.state = BackupState::Failed;
+            it.file = None;
+            it.finished_at = Some(clock::now().0);
         }
         was_running
     };
     let changes = context.backups.changes.lock().await;
-    let Some(backup) = context.store.change_record(&backup.id, None, end).await? else { return Ok(()) };
+    let Some(backup) = context.store.change_record(&backup.id, None, finish).await? else { return Ok(()) };
     drop(changes);
     if backup.state == BackupState::Failed {
         let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
         report_failure(context, &backup).await?;
     }
-    changed(context, &backup.project);
+    notify_changed(context, &backup.project);
     Ok(())
 }
 
@@ -304,7 +316,7 @@ pub(super) async fn transfer(context: Context, backup: BackupRecord) {
         tracing::warn!(backup = backup.id, "cannot update a backup: {}", error.detail());
         tokio::time::sleep(RETRY.delay(0)).await;
     }
-    changed(&context, &backup.project);
+    notify_changed(&context, &backup.project);
 }
 
 async fn upload(
@@ -326,14 +338,16 @@ async fn upload(
 }
 
 async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
-    let end = |it: &mut BackupRecord| {
+    let finish = |it: &mut BackupRecord| {
         let was_uploading = it.state == BackupState::Uploading;
-        (it.state, it.error, it.finished_at) = (BackupState::Succeeded, None, Some(clock::now().0));
+        it.state = BackupState::Succeeded;
+        it.error = None;
+        it.finished_at = Some(clock::now().0);
         was_uploading
     };
     let is_uploaded = backup.target != SERVER_TARGET
         || matches!(context.blobs.backend().location(), BlobLocation::S3 { .. });
-    if context.store.change_record(&backup.id, None, end).await?.is_some() && is_uploaded {
+    if context.store.change_record(&backup.id, None, finish).await?.is_some() && is_uploaded {
         let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
     }
     schedule::apply_retention(context, backup).await
@@ -341,12 +355,13 @@ async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiErro
 
 async fn postpone(context: &Context, backup: &BackupRecord, error: String) -> Result<(), ApiError> {
     let state = backup.state;
-    let note = move |it: &mut BackupRecord| {
+    let record_failure = move |it: &mut BackupRecord| {
         it.retry_at = clock::now().after(RETRY.delay(it.failures)).0;
-        (it.error, it.failures) = (Some(error.clone()), it.failures.saturating_add(1));
+        it.error = Some(error.clone());
+        it.failures = it.failures.saturating_add(1);
         it.state == state
     };
-    match context.store.change_record(&backup.id, None, note).await? {
+    match context.store.change_record(&backup.id, None, record_failure).await? {
         Some(backup) if backup.failures == 1 && state == BackupState::Uploading => {
             report_failure(context, &backup).await
         }
@@ -375,7 +390,7 @@ async fn delete_files(
     }
 }
 
-/// Cancels a backup if it runs, and has its files deleted.
+/// Cancels a backup if it is running, and schedules its files for deletion.
 pub(super) async fn delete(
     context: &Context,
     backup: &BackupRecord,
@@ -390,11 +405,14 @@ pub(super) async fn delete(
         context.store.write_tasks(vec![TaskWrite::Cancel(task.clone())], Vec::new(), clock::now()).await?;
     }
     let mark = |it: &mut BackupRecord| {
-        (it.state, it.error, it.failures, it.retry_at) = (BackupState::Deleting, None, 0, 0);
+        it.state = BackupState::Deleting;
+        it.error = None;
+        it.failures = 0;
+        it.retry_at = 0;
         true
     };
     let entry = entry.with(Some(json!({ "location": backup.location })), None);
     context.store.change_record(&backup.id, Some(entry), mark).await?;
-    changed(context, &backup.project);
+    notify_changed(context, &backup.project);
     Ok(())
 }

@@ -23,9 +23,9 @@ use super::transfer;
 use crate::Context;
 
 /// How long an upload waits for its next part, and how long its outcome is kept for a repeated one.
-const PATIENCE: Duration = Duration::from_secs(600);
-/// How often a waiting upload checks that its backup still runs.
-const CHECK: Duration = Duration::from_secs(1);
+const PART_TIMEOUT: Duration = Duration::from_secs(600);
+/// Interval at which a waiting upload checks that its backup is still running.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The uploads, by backup.
 pub(super) type Uploads = Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Upload>>>>;
@@ -42,15 +42,16 @@ fn interrupted() -> ApiError {
     ApiError::conflict("the transfer was interrupted; take the backup again")
 }
 
-/// Takes one part. What the server has of it already is skipped.
+/// Receives one part, skipping any bytes that the server already has.
 pub(super) async fn receive(
     State(context): State<Context>,
     PathPart(id): PathPart,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let (host, offset) = (transfer::host(&context, &headers).await?, transfer::offset(&headers)?);
-    transfer::running(&context, &id, &host).await?;
+    let (host, offset) =
+        (transfer::authenticate_host(&context, &headers).await?, transfer::offset(&headers)?);
+    transfer::running_backup(&context, &id, &host).await?;
     let part = axum::body::to_bytes(body, MAX_PART).await.map_err(|_| ApiError::too_large(MAX_PART))?;
     let upload = {
         let mut uploads = lock(&context.backups.uploads);
@@ -60,8 +61,8 @@ pub(super) async fn receive(
         uploads.get(&id).cloned().ok_or_else(interrupted)?
     };
     let mut upload = upload.lock().await;
-    let known = upload.received.checked_sub(offset).ok_or_else(interrupted)?;
-    let new = part.slice(usize::try_from(known).unwrap_or(usize::MAX).min(part.len())..);
+    let overlap = upload.received.checked_sub(offset).ok_or_else(interrupted)?;
+    let new = part.slice(usize::try_from(overlap).unwrap_or(usize::MAX).min(part.len())..);
     let (length, is_last) = (new.len() as u64, headers.contains_key(LAST_HEADER));
     let is_open = upload.parts.send(Some(new)).await.is_ok();
     upload.received += length;
@@ -82,7 +83,7 @@ fn start(context: &Context, id: &str, host: HostId) -> Upload {
     context.base.clone().spawn(async move {
         let chunks = stream::try_unfold(source, Source::next).boxed();
         report.send_replace(Some(transfer::store(&context, &id, &host, chunks).await));
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(PART_TIMEOUT).await;
         lock(&context.backups.uploads).remove(&id);
     });
     Upload { parts, received: 0, outcome }
@@ -98,14 +99,14 @@ struct Source {
 impl Source {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         let mut stopping = self.context.base.stopping.clone();
-        for _ in 0..PATIENCE.as_secs() / CHECK.as_secs() {
+        for _ in 0..PART_TIMEOUT.as_secs() / CHECK_INTERVAL.as_secs() {
             let waited = tokio::select! {
-                waited = timeout(CHECK, self.queue.recv()) => waited,
+                waited = timeout(CHECK_INTERVAL, self.queue.recv()) => waited,
                 () = server_base::tasks::stopped(&mut stopping) => break,
             };
             match waited {
                 Ok(Some(part)) => return Ok(part.map(|part| (part, self))),
-                Err(_) if transfer::running(&self.context, &self.id, &self.host).await.is_ok() => {}
+                Err(_) if transfer::running_backup(&self.context, &self.id, &self.host).await.is_ok() => {}
                 _ => break,
             }
         }

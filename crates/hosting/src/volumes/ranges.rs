@@ -1,4 +1,4 @@
-//! An S3 object as a file that can seek, so that a resumed restore does not download its beginning again.
+//! A seekable reader for an S3 object, so that a resumed restore does not download the beginning again.
 
 use std::io::{self, Read, Seek, SeekFrom};
 
@@ -7,15 +7,15 @@ use server_base::blobs::s3::{Chunks, Object};
 use tokio::runtime::Handle;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-/// Use it on a blocking thread.
-pub(super) struct Ranges {
+/// Reads block, so use it on a blocking thread.
+pub(super) struct RangeReader {
     object: Object,
     size: u64,
     position: u64,
     download: Option<SyncIoBridge<StreamReader<Chunks, Bytes>>>,
 }
 
-impl Ranges {
+impl RangeReader {
     /// Starts the download of an object of this size.
     pub(super) async fn open(object: Object, size: u64) -> io::Result<Self> {
         let download = Some(SyncIoBridge::new(StreamReader::new(object.read(None).await?)));
@@ -23,7 +23,7 @@ impl Ranges {
     }
 }
 
-impl Read for Ranges {
+impl Read for RangeReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.download.is_none() && self.position < self.size {
             let rest = Handle::current().block_on(self.object.read(Some(self.position..self.size)))?;
@@ -35,7 +35,7 @@ impl Read for Ranges {
     }
 }
 
-impl Seek for Ranges {
+impl Seek for RangeReader {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let position = match to {
             SeekFrom::Start(position) => position,
@@ -43,7 +43,8 @@ impl Seek for Ranges {
             SeekFrom::End(distance) => self.size.saturating_add_signed(distance),
         };
         if position != self.position {
-            (self.position, self.download) = (position, None);
+            self.position = position;
+            self.download = None;
         }
         Ok(position)
     }

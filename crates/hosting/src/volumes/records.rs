@@ -33,7 +33,7 @@ pub(super) struct BackupRecord {
     pub(super) scanned_size: Option<u64>,
     /// Whether the archive may have extended attributes.
     pub(super) xattrs: bool,
-    /// Failed uploads or deletions in a row, and when to try again.
+    /// Number of consecutive failed uploads or deletions, and the time of the next retry.
     pub(super) failures: u32,
     pub(super) retry_at: i64,
     pub(super) scheduled: bool,

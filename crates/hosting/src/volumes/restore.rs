@@ -1,6 +1,8 @@
-//! The life of a restore (R75): copy into new volumes, verify, switch, wait for the services, and load any dumps.
-//! Each step can be repeated after a server restart. Until the switch, a failure changes nothing that runs.
+//! Restore lifecycle (R75): copy into new volumes, verify, switch, wait for the services, and load any dumps. Each step
+//! can be repeated after a server restart. A failure before the switch does not affect running services.
 
+use model::hosting::ProjectSnapshot;
+use model::hosting::VolumePlacement;
 use std::time::Duration;
 
 use api::volumes::{BackupMode, NewRestore};
@@ -9,7 +11,7 @@ use host_proto::id::VolumeId;
 use host_proto::task::Work;
 use host_proto::task::backup::{Data, RestoreItem, XATTRS};
 use model::UnixMillis;
-use model::hosting::{Phase, ProjectWorld, Replica, Task, TaskKind, VolumePlace};
+use model::hosting::{Phase, Replica, Task, TaskKind};
 use scheduler::desired::engine_volume_name;
 use scheduler::restore::{REPLACED, RESTORING, Switch, services_of, staged, switch};
 use scheduler::{HostView, Presence};
@@ -21,13 +23,13 @@ use store::hosting::tasks::TaskWrite;
 use store::{AuditEntry, Expected, ProjectWrite, StoreError};
 
 use super::records::{BackupRecord, RestoreRecord, RestoreState, RestoreVolume};
-use super::{changed, invalid};
+use super::{invalid, notify_changed};
 use crate::Context;
 use crate::services::allocate::{random, unsigned};
-use crate::services::views::Wanted;
+use crate::services::views::HostViewQuery;
 
 const MAX_BACKUPS: usize = 32;
-/// How long services may take to be ready after the switch.
+/// Timeout for services to become ready after the switch.
 const START_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// Checks a request, chooses the host, and records the restore.
@@ -77,18 +79,18 @@ pub(super) async fn start(
     };
     if !request.dry_run {
         let entry =
-            entry.about(format!("project/{}", restore.project)).with(None, Some(json!(restore.view())));
+            entry.with_object(format!("project/{}", restore.project)).with(None, Some(json!(restore.view())));
         context.store.put_record(restore.clone(), Vec::new(), Some(entry), clock::now()).await?;
-        changed(context, &restore.project);
+        notify_changed(context, &restore.project);
     }
     Ok(restore)
 }
 
-/// The project to restore into, and what to restore.
+/// Returns the target project and the volumes to restore.
 async fn items(
     context: &Context,
     request: &NewRestore,
-) -> Result<(ProjectWorld, Vec<RestoreVolume>), ApiError> {
+) -> Result<(ProjectSnapshot, Vec<RestoreVolume>), ApiError> {
     if !(1..=MAX_BACKUPS).contains(&request.backups.len()) {
         return Err(invalid("backups", format!("name 1 to {MAX_BACKUPS} backups")));
     }
@@ -120,9 +122,9 @@ async fn items(
     Ok((world, items))
 }
 
-/// The service and command that load a dump. A file that was found without a manifest names neither.
+/// Returns the service and command that load a dump. A file that was found without a manifest specifies neither.
 fn loader(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     backup: &BackupRecord,
     volume: &str,
     request: &NewRestore,
@@ -147,29 +149,30 @@ fn loader(
     }
 }
 
-async fn all_hosts(context: &Context, world: &ProjectWorld) -> Result<Vec<HostView>, StoreError> {
-    context.services.host_views(&Wanted::at_home(world, true).everywhere()).await
+async fn all_hosts(context: &Context, world: &ProjectSnapshot) -> Result<Vec<HostView>, StoreError> {
+    context.services.host_views(&HostViewQuery::project_hosts(world, true).all_hosts()).await
 }
 
 fn new_volumes(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     items: &[RestoreVolume],
     host: &host_proto::id::HostId,
-) -> Vec<VolumePlace> {
+) -> Vec<VolumePlacement> {
     items
         .iter()
         .map(|it| staged(world, &it.volume, it.volume_id.clone(), host.clone(), clock::now()))
         .collect()
 }
 
-/// The requested host; else the volume's, unless that is offline; else the least loaded one that can run the services.
+/// Chooses the requested host; otherwise the volume's host, unless it is offline; otherwise the least loaded host that
+/// can run the services.
 fn choose_host<'a>(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     hosts: &'a [HostView],
     items: &[RestoreVolume],
     request: &NewRestore,
 ) -> Result<(&'a HostView, Switch), ApiError> {
-    let is_home = |view: &HostView| {
+    let has_volume = |view: &HostView| {
         world
             .volumes
             .iter()
@@ -178,10 +181,10 @@ fn choose_host<'a>(
     let mut candidates: Vec<_> = hosts.iter().collect();
     match &request.host {
         Some(name) => candidates.retain(|it| it.host.name == *name || it.host.id.as_str() == name),
-        None => candidates.retain(|it| it.presence != Presence::Gone),
+        None => candidates.retain(|it| it.presence != Presence::Offline),
     }
-    if candidates.iter().any(|it| is_home(it)) {
-        candidates.retain(|it| is_home(it));
+    if candidates.iter().any(|it| has_volume(it)) {
+        candidates.retain(|it| has_volume(it));
     }
     candidates.sort_by_key(|it| it.replicas);
     let mut refusals = Vec::new();
@@ -189,7 +192,7 @@ fn choose_host<'a>(
         match switch(world, hosts, target, &new_volumes(world, items, &target.host.id), request.empty_volumes)
         {
             Ok(plan) => return Ok((target, plan)),
-            Err(why) => refusals.push(format!("cannot restore on {}: {why}", target.host.name)),
+            Err(reason) => refusals.push(format!("cannot restore on {}: {reason}", target.host.name)),
         }
     }
     Err(match &request.host {
@@ -199,7 +202,7 @@ fn choose_host<'a>(
     })
 }
 
-/// What a step decided.
+/// The outcome of a restore step.
 enum Next {
     Wait,
     /// Enter a state, with a job for the host.
@@ -223,46 +226,55 @@ pub(super) async fn advance(context: &Context, mut restore: RestoreRecord) -> Re
         Ok(Next::Run(state, items)) => {
             let names = [restore.project.as_str(), "", ""];
             let task = Task::new(crate::tasks::new_id()?, TaskKind::Restore, names, &restore.created_by, now);
-            (restore.state, restore.task) = (state, Some(task.id.clone()));
+            restore.state = state;
+            restore.task = Some(task.id.clone());
             writes = super::launch(context, task, &restore.host_id, Work::Restore { items })?;
         }
-        Ok(Next::Fail(why)) => {
+        Ok(Next::Fail(reason)) => {
             if let Some(world) = &world {
                 let unused = restored(world, &restore).filter(|it| it.spec.name.starts_with(RESTORING));
                 write(
                     context,
                     world,
                     Expected::Any,
-                    unused.map(|it| ProjectWrite::Doom(it.id.clone())).collect(),
+                    unused.map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())).collect(),
                     None,
                 )
                 .await?;
             }
             writes.extend(restore.task.clone().map(TaskWrite::Cancel));
-            tracing::warn!(restore = restore.id, "a restore of {} failed: {why}", restore.project);
+            tracing::warn!(restore = restore.id, "a restore of {} failed: {reason}", restore.project);
             let failed = AuditEntry::of_system(now, "restore.fail", format!("project/{}", restore.project));
-            entry = Some(failed.with(None, Some(json!({ "restore": restore.id, "reason": why }))));
-            (restore.state, restore.error) = (RestoreState::Failed, Some(why));
+            entry = Some(failed.with(None, Some(json!({ "restore": restore.id, "reason": reason }))));
+            restore.state = RestoreState::Failed;
+            restore.error = Some(reason);
         }
     }
     restore.since = now.0;
     context.store.put_record(restore.clone(), writes, entry, now).await?;
-    changed(context, &restore.project);
+    notify_changed(context, &restore.project);
     Ok(())
 }
 
 fn restored<'a>(
-    world: &'a ProjectWorld,
+    world: &'a ProjectSnapshot,
     restore: &'a RestoreRecord,
-) -> impl Iterator<Item = &'a VolumePlace> {
-    world.volumes.iter().filter(|it| !it.doomed && restore.items.iter().any(|item| item.volume_id == it.id))
+) -> impl Iterator<Item = &'a VolumePlacement> {
+    world
+        .volumes
+        .iter()
+        .filter(|it| !it.pending_deletion && restore.items.iter().any(|item| item.volume_id == it.id))
 }
 
-async fn step(context: &Context, world: &ProjectWorld, restore: &RestoreRecord) -> Result<Next, StoreError> {
+async fn step(
+    context: &Context,
+    world: &ProjectSnapshot,
+    restore: &RestoreRecord,
+) -> Result<Next, StoreError> {
     if context.store.host(restore.host_id.as_str()).await?.is_none() {
         return Ok(Next::Fail(format!("host {} was removed", restore.host)));
     }
-    if context.services.live.presence(&restore.host_id) == Presence::Gone {
+    if context.services.live.presence(&restore.host_id) == Presence::Offline {
         return Ok(Next::Fail(format!("host {} went offline", restore.host)));
     }
     if restored(world, restore).any(|it| it.spec.name.starts_with(REPLACED)) {
@@ -278,9 +290,9 @@ async fn step(context: &Context, world: &ProjectWorld, restore: &RestoreRecord) 
         (None, _) => Next::Wait,
         (Some(None), RestoreState::Copying) => switch_over(context, world, restore).await?,
         (Some(None), _) => Next::Enter(RestoreState::Succeeded),
-        (Some(Some(why)), RestoreState::Copying) => Next::Fail(why),
-        (Some(Some(why)), _) => {
-            Next::Fail(format!("the service runs on its new volume, but the dump did not load: {why}"))
+        (Some(Some(reason)), RestoreState::Copying) => Next::Fail(reason),
+        (Some(Some(reason)), _) => {
+            Next::Fail(format!("the service runs on its new volume, but the dump did not load: {reason}"))
         }
     })
 }
@@ -289,13 +301,17 @@ fn job_item(item: &RestoreVolume, into: Option<Data>) -> RestoreItem {
     RestoreItem { backup_id: item.backup.clone(), digest: item.digest.clone(), into }
 }
 
-async fn copy(context: &Context, world: &ProjectWorld, restore: &RestoreRecord) -> Result<Next, StoreError> {
+async fn copy(
+    context: &Context,
+    world: &ProjectSnapshot,
+    restore: &RestoreRecord,
+) -> Result<Next, StoreError> {
     let volumes = new_volumes(world, &restore.items, &restore.host_id);
     let items = restore.items.iter().zip(&volumes).map(|(item, volume)| {
         job_item(item, item.load.is_none().then(|| Data::Volume(engine_volume_name(world, volume))))
     });
     let items = items.collect();
-    write(context, world, Expected::Any, volumes.into_iter().map(ProjectWrite::Volume).collect(), None)
+    write(context, world, Expected::Any, volumes.into_iter().map(ProjectWrite::PutVolume).collect(), None)
         .await?;
     context.services.live.state_changed(&restore.host_id);
     Ok(Next::Run(RestoreState::Copying, items))
@@ -303,7 +319,7 @@ async fn copy(context: &Context, world: &ProjectWorld, restore: &RestoreRecord) 
 
 async fn switch_over(
     context: &Context,
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     restore: &RestoreRecord,
 ) -> Result<Next, StoreError> {
     let volumes: Vec<_> = restored(world, restore).cloned().collect();
@@ -320,27 +336,27 @@ async fn switch_over(
     }
     let plan = match switch(world, &hosts, target, &volumes, restore.empty_volumes) {
         Ok(plan) => plan,
-        Err(why) => return Ok(Next::Fail(why)),
+        Err(reason) => return Ok(Next::Fail(reason)),
     };
     let entry = AuditEntry::of_system(clock::now(), "restore.switch", format!("project/{}", restore.project));
     let entry = entry.with(None, Some(json!({ "restore": restore.id, "services": plan.services })));
-    let writes = (plan.volumes.into_iter().map(ProjectWrite::Volume))
+    let writes = (plan.volumes.into_iter().map(ProjectWrite::PutVolume))
         .chain(plan.remove.into_iter().map(|id| ProjectWrite::Phase(id, Phase::Removing)))
-        .chain(plan.forget.into_iter().map(ProjectWrite::Forget));
+        .chain(plan.forget.into_iter().map(ProjectWrite::DeleteReplica));
     write(context, world, Expected::OneOf(vec![world.project.version]), writes.collect(), Some(entry))
         .await?;
     Ok(Next::Enter(RestoreState::Starting))
 }
 
-/// Waits for the services that load dumps, or without dumps for all that restart.
-fn await_services(world: &ProjectWorld, restore: &RestoreRecord) -> Next {
+/// Waits for the services that load dumps or, if there are no dumps, for all services that restart.
+fn await_services(world: &ProjectSnapshot, restore: &RestoreRecord) -> Next {
     let working = |name: &str| -> Option<&Replica> {
         world
             .replicas_of(&world.service(name)?.id)
             .find(|it| it.host_id == restore.host_id && world.is_working(it))
     };
     let dumps = || restore.items.iter().filter_map(|item| Some((item, item.load.as_ref()?)));
-    let is_wanted = |name: &&String| world.service(name).is_some_and(|it| world.wanted(it).count > 0);
+    let is_wanted = |name: &&String| world.service(name).is_some_and(|it| world.desired(it).count > 0);
     let awaited: Vec<_> = match dumps().next() {
         Some(_) => dumps().map(|(_, (service, _))| service).collect(),
         None => restore.services.iter().filter(is_wanted).collect(),
@@ -366,10 +382,10 @@ fn await_services(world: &ProjectWorld, restore: &RestoreRecord) -> Next {
     }
 }
 
-/// Changes a project, and tells its hosts and the controller.
+/// Writes project changes and notifies the project's hosts and the controller.
 pub(super) async fn write(
     context: &Context,
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     expected: Expected,
     writes: Vec<ProjectWrite>,
     entry: Option<AuditEntry>,
@@ -379,7 +395,7 @@ pub(super) async fn write(
         .write_steps(world.project.id.clone(), expected, writes, Vec::from_iter(entry), clock::now())
         .await?;
     world.hosts().into_iter().for_each(|host| context.services.live.state_changed(host));
-    context.services.look_at(world.project.id.clone());
-    changed(context, &world.project.name);
+    context.services.enqueue_reconcile(world.project.id.clone());
+    notify_changed(context, &world.project.name);
     Ok(())
 }

@@ -7,13 +7,13 @@ use server_base::clock;
 use super::records::{BackupRecord, BackupState};
 
 const DAY_MS: i64 = 86_400_000;
-/// How many failed backups are kept as history.
-const FAILURES: u32 = 10;
+/// Number of failed backups kept as history.
+const KEPT_FAILURES: u32 = 10;
 
-/// The expired ones among a volume's backups, which are newest first. Each state is counted by itself, so a backup that
-/// failed or awaits its upload never displaces a verified one.
+/// Returns the expired backups among a volume's backups, which must be sorted newest first. Each state is counted
+/// separately, so a failed or still uploading backup never displaces a verified one.
 pub(super) fn expired<'a>(backups: &[&'a BackupRecord], keep: BackupRetention) -> Vec<&'a BackupRecord> {
-    let failures = BackupRetention { last: FAILURES, ..BackupRetention::default() };
+    let failures = BackupRetention { last: KEPT_FAILURES, ..BackupRetention::default() };
     let mut expired = Vec::new();
     for (state, keep) in
         [(BackupState::Succeeded, keep), (BackupState::Uploading, keep), (BackupState::Failed, failures)]
@@ -25,12 +25,15 @@ pub(super) fn expired<'a>(backups: &[&'a BackupRecord], keep: BackupRetention) -
             |it| ((it.created_at / DAY_MS + 3) / 7).to_string(),
             |it| format!("{:.7}", clock::rfc3339(UnixMillis(it.created_at))),
         ];
-        let mut rules = [keep.last, keep.daily, keep.weekly, keep.monthly].map(|left| (left, String::new()));
+        let mut rules =
+            [keep.last, keep.daily, keep.weekly, keep.monthly].map(|remaining| (remaining, String::new()));
         for backup in backups.iter().filter(|it| it.scheduled && it.state == state) {
             let mut kept = false;
-            for ((left, last), period) in rules.iter_mut().zip(periods.map(|period| period(backup))) {
-                if *left > 0 && *last != period {
-                    (*left, *last, kept) = (*left - 1, period, true);
+            for ((remaining, last), period) in rules.iter_mut().zip(periods.map(|period| period(backup))) {
+                if *remaining > 0 && *last != period {
+                    *remaining -= 1;
+                    *last = period;
+                    kept = true;
                 }
             }
             expired.extend((!kept).then_some(*backup));

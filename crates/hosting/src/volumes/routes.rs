@@ -7,12 +7,14 @@ use api::volumes::{Backup, BackupSchedule, HostVolume, Restore, VolumeList};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use model::hosting::{ProjectWorld, VolumePlace};
+use model::hosting::ProjectSnapshot;
+use model::hosting::VolumePlacement;
 use model::service::bind;
 use model::states::VolumeState;
 use model::{Role, UnixMillis};
 use scheduler::Presence;
-use scheduler::restore::{REPLACED, RESTORING, plain_name, services_of, users};
+use scheduler::restore::base_name;
+use scheduler::restore::{REPLACED, RESTORING, services_of, users};
 use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -45,18 +47,18 @@ pub(super) async fn find<R: Record>(context: &Context, noun: &str, id: &str) -> 
     context.store.record(id).await?.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
 }
 
-/// The same for a caller. A record outside its scope looks absent.
+/// Like `find`, but treats a record outside the caller's scope as absent.
 async fn find_for<R: Record>(
     context: &Context,
     caller: &Caller,
     noun: &str,
     id: &str,
 ) -> Result<R, ApiError> {
-    let found = context.store.record::<R>(id).await?.filter(|it| caller.sees_project(it.project()));
+    let found = context.store.record::<R>(id).await?.filter(|it| caller.can_access_project(it.project()));
     found.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
 }
 
-/// A backup as a caller may see it: commands and their output need the operator role.
+/// Returns a backup as the caller may see it: commands and their output require the operator role.
 fn backup_view(caller: &Caller, backup: &BackupRecord) -> Backup {
     let mut view = backup.view();
     caller.hide_task_output(&mut view.error);
@@ -77,18 +79,18 @@ fn schedule_view(caller: &Caller, schedule: &ScheduleRecord) -> BackupSchedule {
     view
 }
 
-async fn worlds(context: &Context) -> Result<Vec<ProjectWorld>, StoreError> {
-    let mut worlds = Vec::new();
+async fn load_projects(context: &Context) -> Result<Vec<ProjectSnapshot>, StoreError> {
+    let mut projects = Vec::new();
     for project in context.store.projects().await? {
-        worlds.extend(context.store.project(project.id.as_str()).await?);
+        projects.extend(context.store.project(project.id.as_str()).await?);
     }
-    Ok(worlds)
+    Ok(projects)
 }
 
-fn state(world: &ProjectWorld, volume: &VolumePlace) -> VolumeState {
+fn state(world: &ProjectSnapshot, volume: &VolumePlacement) -> VolumeState {
     let name = &volume.spec.name;
     match () {
-        () if volume.doomed => VolumeState::Deleting,
+        () if volume.pending_deletion => VolumeState::Deleting,
         () if name.starts_with(RESTORING) => VolumeState::Restoring,
         () if name.starts_with(REPLACED) => VolumeState::Replaced,
         () if users(world, volume).next().is_some() || !services_of(world, name).is_empty() => {
@@ -107,25 +109,27 @@ async fn list(
     caller: Caller,
     query: Parameters,
 ) -> Result<Json<VolumeList>, ApiError> {
-    let worlds = match query.only(&["project"])?.get("project") {
+    let projects = match query.only(&["project"])?.get("project") {
         Some(name) => vec![super::project(&context, name).await?],
-        None => worlds(&context).await?,
+        None => load_projects(&context).await?,
     };
     let (hosts, mut items) = (service_json::hosts(&context).await?, Vec::new());
-    for world in worlds.iter().filter(|it| !it.volumes.is_empty() && caller.sees_project(&it.project.name)) {
+    for world in
+        projects.iter().filter(|it| !it.volumes.is_empty() && caller.can_access_project(&it.project.name))
+    {
         let filter = Filter::Project(Some(world.project.name.clone()));
         let backups: Vec<BackupRecord> = context.store.records(filter.clone()).await?;
         let schedules: Vec<ScheduleRecord> = context.store.records(filter).await?;
         for volume in world.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
             let name = &volume.spec.name;
-            let mut own = backups
+            let mut volume_backups = backups
                 .iter()
                 .filter(|it| it.volume == *name && it.state != BackupState::Deleting)
                 .peekable();
             items.push(HostVolume {
                 id: volume.id.to_string(),
                 project: world.project.name.clone(),
-                name: plain_name(name).to_owned(),
+                name: base_name(name).to_owned(),
                 docker_name: scheduler::desired::engine_volume_name(world, volume),
                 host: service_json::host_name(&hosts, &volume.host_id),
                 host_online: context.services.live.presence(&volume.host_id) == Presence::Online,
@@ -133,8 +137,8 @@ async fn list(
                 services: services_of(world, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
                 created_at: clock::rfc3339(volume.created_at),
                 schedule: schedules.iter().find(|it| it.volume == *name).map(|it| schedule_view(&caller, it)),
-                last_backup: own.peek().map(|it| backup_view(&caller, it)),
-                last_success_at: own
+                last_backup: volume_backups.peek().map(|it| backup_view(&caller, it)),
+                last_success_at: volume_backups
                     .find(|it| it.state == BackupState::Succeeded)
                     .map(|it| clock::rfc3339(UnixMillis(it.created_at))),
             });
@@ -154,9 +158,10 @@ async fn delete(
     PathPart(id): PathPart,
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
-    let worlds = worlds(&context).await?;
-    let found =
-        worlds.iter().find_map(|world| Some((world, world.volumes.iter().find(|it| it.id.as_str() == id)?)));
+    let projects = load_projects(&context).await?;
+    let found = projects
+        .iter()
+        .find_map(|world| Some((world, world.volumes.iter().find(|it| it.id.as_str() == id)?)));
     let (world, volume) = found
         .ok_or_else(|| ApiError::not_found(format!("volume {id:?} not found; see muster volumes list")))?;
     if matches!(state(world, volume), VolumeState::InUse | VolumeState::Restoring) {
@@ -165,8 +170,10 @@ async fn delete(
         ));
     }
     let entry = caller.entry("volume.delete", format!("volume/{}/{}", world.project.name, volume.spec.name));
-    let (expected, doom) =
-        (Expected::OneOf(vec![world.project.version]), ProjectWrite::Doom(volume.id.clone()));
-    super::restore::write(&context, world, expected, vec![doom], Some(entry)).await?;
+    let (expected, deletion) = (
+        Expected::OneOf(vec![world.project.version]),
+        ProjectWrite::MarkVolumeForDeletion(volume.id.clone()),
+    );
+    super::restore::write(&context, world, expected, vec![deletion], Some(entry)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,29 +1,30 @@
-//! Keeps the list of backups true to the targets, above all after the server was restored from an older backup.
-//! A listing only raises doubts: a file is read before its backup is called succeeded or missing. Nothing is deleted.
+//! Reconciles the list of backups with the targets, especially after the server was restored from an older backup. A
+//! listing only flags candidates: a file is read before its backup is marked succeeded or missing. Nothing is deleted.
 
+use crate::volumes::backup::key_segment;
+use model::hosting::ProjectSnapshot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use api::volumes::{BackupMode, SERVER_TARGET};
-use model::hosting::ProjectWorld;
 use server_base::blobs::s3::describe;
 use server_base::clock;
 use server_base::http::problem::ApiError;
 use store::hosting::backups::Filter;
 
-use super::backup::{plain, target_location};
+use super::backup::target_location;
 use super::records::{BackupRecord, BackupState};
-use super::target::{TargetRecord, is_plain, remote};
-use super::{changed, transfer};
+use super::target::{TargetRecord, is_safe_name, remote};
+use super::{notify_changed, transfer};
 use crate::Context;
 
-const EVERY: Duration = Duration::from_hours(1);
+const SCAN_INTERVAL: Duration = Duration::from_hours(1);
 const FIRST_RETRY: Duration = Duration::from_secs(5);
 const LIST_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// What a target holds.
+/// The contents of a target.
 #[derive(Default)]
 struct Listing {
     target: String,
@@ -35,21 +36,21 @@ struct Listing {
     local: BTreeMap<String, u64>,
 }
 
-/// Scans all targets at once, and then periodically.
+/// Scans all targets immediately, and then periodically.
 pub(super) async fn run(context: &Context) {
-    let (retry, mut failures) = (backoff::Exponential::new(FIRST_RETRY, EVERY), 0_u32);
+    let (retry, mut failures) = (backoff::Exponential::new(FIRST_RETRY, SCAN_INTERVAL), 0_u32);
     loop {
         let targets = context.store.records::<TargetRecord>(Filter::Project(None)).await;
         let mut complete = targets.is_ok();
         for name in targets.iter().flatten().map(|it| it.name.as_str()).chain([SERVER_TARGET]) {
             complete &= scan_or_warn(context, name).await;
         }
-        tokio::time::sleep(if complete { EVERY } else { retry.delay(failures) }).await;
+        tokio::time::sleep(if complete { SCAN_INTERVAL } else { retry.delay(failures) }).await;
         failures = if complete { 0 } else { failures.saturating_add(1) };
     }
 }
 
-/// Returns whether the scan worked.
+/// Scans a target and logs any error. Returns whether the scan succeeded.
 pub(super) async fn scan_or_warn(context: &Context, target: &str) -> bool {
     scan(context, target).await.inspect_err(|error| tracing::warn!("{}", error.detail())).is_ok()
 }
@@ -63,12 +64,14 @@ pub(super) async fn scan(context: &Context, target: &str) -> Result<Vec<BackupRe
         .unwrap_or_else(|_| Err("timed out".to_owned()))
         .map_err(|error| ApiError::conflict(format!("cannot scan backup target {target}: {error}")))?;
     let mut started = Vec::new();
-    for (before, backup) in doubts(&known, &Listing { target: target.to_owned(), location, ..listing }) {
+    for (before, backup) in
+        backups_to_verify(&known, &Listing { target: target.to_owned(), location, ..listing })
+    {
         let _changes = context.backups.changes.lock().await;
-        // One that changed during the listing is left to the next scan.
+        // A backup that changed during the listing is left for the next scan.
         if context.store.record::<BackupRecord>(&backup.id).await?.map(|it| it.state) == before {
             context.store.put_record(backup.clone(), Vec::new(), None, clock::now()).await?;
-            changed(context, &backup.project);
+            notify_changed(context, &backup.project);
             started.push(backup);
         }
     }
@@ -86,7 +89,7 @@ async fn list(context: &Context, target: Option<TargetRecord>) -> Result<Listing
     Ok(Listing { is_bucket, files, local, ..Listing::default() })
 }
 
-/// The files at the depth of a key.
+/// Lists files down to the depth of a backup key.
 fn list_directory(root: &Path, prefix: &str) -> io::Result<BTreeMap<String, u64>> {
     let mut files = BTreeMap::new();
     for entry in match root.join(prefix).read_dir() {
@@ -97,7 +100,7 @@ fn list_directory(root: &Path, prefix: &str) -> io::Result<BTreeMap<String, u64>
         let key = format!("{prefix}{name}");
         match root.join(&key).metadata() {
             Ok(found) if found.is_file() => files.extend([(key, found.len())]),
-            Ok(found) if found.is_dir() && is_plain(&name) && prefix.matches('/').count() < 2 => {
+            Ok(found) if found.is_dir() && is_safe_name(&name) && prefix.matches('/').count() < 2 => {
                 files.extend(list_directory(root, &format!("{key}/"))?);
             }
             _ => {}
@@ -106,16 +109,16 @@ fn list_directory(root: &Path, prefix: &str) -> io::Result<BTreeMap<String, u64>
     Ok(files)
 }
 
-/// The backups to verify, each with its state so far. Pure.
-fn doubts(known: &[BackupRecord], listing: &Listing) -> Vec<(Option<BackupState>, BackupRecord)> {
+/// Returns the backups that need verification, each with its previous state.
+fn backups_to_verify(known: &[BackupRecord], listing: &Listing) -> Vec<(Option<BackupState>, BackupRecord)> {
     let size = |it: &BackupRecord| listing.files.get(&it.key).copied();
-    let is_doubtful = |it: &&BackupRecord| match it.state {
+    let needs_verification = |it: &&BackupRecord| match it.state {
         BackupState::Succeeded => {
             it.target == listing.target && size(it) != it.file.as_ref().map(|it| it.size)
         }
         BackupState::Uploading => it.target == listing.target && !listing.local.contains_key(&it.key),
         BackupState::Missing => size(it).is_some(),
-        // Only whole backups reach a bucket, but a crash can leave a failed one on the server's disk.
+        // Only complete backups reach a bucket, but a crash can leave a failed one on the server's disk.
         BackupState::Failed => {
             size(it).is_some()
                 && size(it) != it.scanned_size
@@ -125,7 +128,7 @@ fn doubts(known: &[BackupRecord], listing: &Listing) -> Vec<(Option<BackupState>
     };
     let ids: BTreeSet<_> = known.iter().map(|it| &it.id).collect();
     let found = listing.files.keys().filter_map(|key| from_key(key)).filter(|it| !ids.contains(&it.id));
-    let doubtful = known.iter().filter(is_doubtful).map(|it| (Some(it.state), it.clone()));
+    let suspect = known.iter().filter(needs_verification).map(|it| (Some(it.state), it.clone()));
     let verifying = |backup: BackupRecord| BackupRecord {
         state: BackupState::Verifying,
         target: listing.target.clone(),
@@ -136,20 +139,22 @@ fn doubts(known: &[BackupRecord], listing: &Listing) -> Vec<(Option<BackupState>
         retry_at: 0,
         ..backup
     };
-    doubtful.chain(found.map(|it| (None, it))).map(|(state, backup)| (state, verifying(backup))).collect()
+    suspect.chain(found.map(|it| (None, it))).map(|(state, backup)| (state, verifying(backup))).collect()
 }
 
-/// What a key says about a backup. It is not marked as scheduled, so retention never deletes it.
+/// Builds a backup record from its key. It is not marked as scheduled, so retention never deletes it.
 fn from_key(key: &str) -> Option<BackupRecord> {
     let [project, volume, name] = key.split('/').collect::<Vec<_>>()[..] else { return None };
     let (time, rest) = name.split_once("Z-")?;
     let (id, mode) = match rest.split_once('.')? {
-        // Nothing says that its containers were stopped.
+        // The key does not show whether the containers were stopped.
         (id, "tar.zst.age") => (id, BackupMode::Live),
         (id, "dump.zst.age") => (id, BackupMode::Dump),
         _ => return None,
     };
-    if !(id.starts_with("bak_") && time.len() == 15 && [project, volume, time, id].into_iter().all(is_plain))
+    if !(id.starts_with("bak_")
+        && time.len() == 15
+        && [project, volume, time, id].into_iter().all(is_safe_name))
     {
         return None;
     }
@@ -166,15 +171,16 @@ fn from_key(key: &str) -> Option<BackupRecord> {
     })
 }
 
-/// The name of a backup's volume. One without a manifest, and so without a host, has only the spelling in its key.
-pub(super) fn volume_name(world: &ProjectWorld, backup: &BackupRecord) -> String {
+/// Returns the name of a backup's volume. A backup without a manifest, and thus without a host, has only the sanitized
+/// name from its key.
+pub(super) fn volume_name(world: &ProjectSnapshot, backup: &BackupRecord) -> String {
     let names = world.volumes.iter().map(|it| &it.spec.name);
-    let alike: BTreeSet<_> =
-        names.filter(|it| backup.host.is_empty() && plain(it) == backup.volume).collect();
-    alike.first().copied().filter(|_| alike.len() == 1).unwrap_or(&backup.volume).clone()
+    let matching: BTreeSet<_> =
+        names.filter(|it| backup.host.is_empty() && key_segment(it) == backup.volume).collect();
+    matching.first().copied().filter(|_| matching.len() == 1).unwrap_or(&backup.volume).clone()
 }
 
-/// Reads a backup's file and records the result. After an error, it is tried again.
+/// Reads a backup's file and records the result. Errors are retried.
 pub(super) async fn verify(
     context: &Context,
     backup: &BackupRecord,
@@ -206,7 +212,8 @@ pub(super) async fn verify(
             }
         }
     };
-    (backup.state, backup.error) = (BackupState::Succeeded, None);
+    backup.state = BackupState::Succeeded;
+    backup.error = None;
     backup.finished_at.get_or_insert(clock::now().0);
     match verdict {
         Ok(Some(manifest)) if backup.host.is_empty() => {
@@ -227,13 +234,14 @@ pub(super) async fn verify(
                 backup.project,
                 backup.volume
             );
-            (backup.state, backup.error) = (state, Some(error));
+            backup.state = state;
+            backup.error = Some(error);
         }
     }
     let id = backup.id.clone();
-    let end =
+    let finish =
         move |it: &mut BackupRecord| std::mem::replace(it, backup.clone()).state == BackupState::Verifying;
-    context.store.change_record(&id, None, end).await.map(drop).map_err(describe)
+    context.store.change_record(&id, None, finish).await.map(drop).map_err(describe)
 }
 
 #[cfg(test)]
@@ -269,20 +277,22 @@ mod tests {
                 |state| BackupRecord { state, target: target.into(), file, ..from_key(&key("1")).unwrap() };
             let files = size.map(|size| (key("1"), size)).into_iter().collect();
             let listing = Listing { target: "s3".into(), is_bucket: true, files, ..Listing::default() };
-            let doubts = doubts(&Vec::from_iter(state.map(record)), &listing);
-            assert_eq!(doubts.len(), usize::from(verified), "{state:?} at {target} with size {size:?}");
-            assert!(doubts.iter().all(|(before, it)| *before == state && it.target == "s3" && !it.scheduled));
+            let to_verify = backups_to_verify(&Vec::from_iter(state.map(record)), &listing);
+            assert_eq!(to_verify.len(), usize::from(verified), "{state:?} at {target} with size {size:?}");
+            assert!(
+                to_verify.iter().all(|(before, it)| *before == state && it.target == "s3" && !it.scheduled)
+            );
         }
     }
 
     #[test]
     fn only_the_keys_of_backups_are_recognised() {
         assert_eq!(from_key(&key("1")).unwrap().view().created_at[..19], *"2026-03-02T09:14:07");
-        let good = key("1");
+        let valid = key("1");
         for (part, other) in
             [("shop/", ""), ("shop", "a/b"), ("shop", ".."), ("0302", "1302"), ("07Z", "éZ"), (".age", "")]
         {
-            assert!(from_key(&good.replace(part, other)).is_none(), "{other}");
+            assert!(from_key(&valid.replace(part, other)).is_none(), "{other}");
         }
     }
 }

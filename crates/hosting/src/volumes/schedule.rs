@@ -10,7 +10,7 @@ use store::hosting::backups::{Filter, Record};
 use store::{AuditEntry, RESTORED_AT};
 
 use super::records::{BackupRecord, BackupState, ScheduleRecord};
-use super::{backup, changed, invalid, retention};
+use super::{backup, invalid, notify_changed, retention};
 use crate::Context;
 
 const DEFAULT_RETENTION: BackupRetention = BackupRetention { last: 7, daily: 0, weekly: 0, monthly: 0 };
@@ -37,7 +37,7 @@ pub(super) async fn set(
     backup::target_location(context, options.target.as_deref().unwrap_or_default()).await?;
     let world = super::project(context, &set.project).await?;
     let volume = backup::find_volume(&world, &set.volume, options.mode)?.spec.name.clone();
-    if scheduler::restore::plain_name(&volume) != volume
+    if scheduler::restore::base_name(&volume) != volume
         || backup::find_volume(&world, &volume, options.mode).is_err()
     {
         return Err(invalid(
@@ -51,7 +51,7 @@ pub(super) async fn set(
         ScheduleRecord { project, volume, cron: set.cron, time_zone, retention, options, checked_at, set_at };
     let entry = entry.with(None, Some(serde_json::json!(record.view())));
     context.store.put_record(record.clone(), Vec::new(), Some(entry), clock::now()).await?;
-    changed(context, &record.project);
+    notify_changed(context, &record.project);
     Ok(record)
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
                 BackupRecord { state, error, finished_at, ..backup::record(&request, &entry, true)? };
             context.store.put_record(failed.clone(), Vec::new(), None, now).await?;
             backup::report_failure(context, &failed).await?;
-            changed(context, &failed.project);
+            notify_changed(context, &failed.project);
         }
         let check = move |it: &mut ScheduleRecord| {
             it.checked_at = now.0;
@@ -92,7 +92,7 @@ pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Deletes the expired backups of the volume that `newest` is of.
+/// Deletes the expired backups of the volume that `newest` belongs to.
 pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) -> Result<(), ApiError> {
     let schedule =
         context.store.record::<ScheduleRecord>(&format!("{}/{}", newest.project, newest.volume)).await?;

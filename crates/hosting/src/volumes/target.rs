@@ -46,16 +46,19 @@ fn sealed_as(name: &str) -> String {
 }
 
 /// Whether text is safe in a path, a URL and a header.
-pub(super) fn is_plain(text: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    (1..=128).contains(&text.len()) && !text.starts_with('.') && text.bytes().all(plain)
+pub(super) fn is_safe_name(text: &str) -> bool {
+    let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    (1..=128).contains(&text.len()) && !text.starts_with('.') && text.bytes().all(is_safe)
 }
 
 impl TargetRecord {
     /// Validates a target and seals its secret key.
     pub(super) fn new(context: &Context, name: String, set: SetBackupTarget) -> Result<Self, ApiError> {
         let location = set.location.trim_end_matches('/').to_owned();
-        if !location.strip_prefix("s3://").is_some_and(|it| it.len() <= 512 && it.split('/').all(is_plain)) {
+        if !location
+            .strip_prefix("s3://")
+            .is_some_and(|it| it.len() <= 512 && it.split('/').all(is_safe_name))
+        {
             let detail =
                 "invalid location; use s3://BUCKET or s3://BUCKET/PREFIX, with letters, digits, - _ and .";
             return Err(invalid("location", detail));
@@ -70,7 +73,7 @@ impl TargetRecord {
             return Err(invalid("endpoint", "invalid endpoint; use a URL such as https://s3.example.com"));
         }
         let region = set.region.unwrap_or_else(|| "us-east-1".to_owned());
-        if !region.split('-').all(|it| is_plain(it) && !it.contains('.')) {
+        if !region.split('-').all(|it| is_safe_name(it) && !it.contains('.')) {
             return Err(invalid("region", "invalid region; use one such as eu-central-1"));
         }
         for (field, key) in
@@ -150,7 +153,7 @@ impl TargetRecord {
     }
 }
 
-/// Where a backup is kept: at its target, or in the blob store if that is a bucket. `None` for a local file.
+/// Returns a backup's remote object: at its target, or in the blob store if that is a bucket. `None` for a local file.
 pub(super) fn remote(
     context: &Context,
     target: Option<TargetRecord>,

@@ -1,5 +1,7 @@
-//! Where hosts send and fetch backups. The server encrypts and decrypts them on the way, with bounded memory.
+//! The endpoint where hosts upload and download backups. The server encrypts and decrypts them in transit, with bounded
+//! memory.
 
+use super::ranges::RangeReader;
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -29,16 +31,15 @@ use tempfile::NamedTempFile;
 use tokio_util::io::{InspectReader, ReaderStream, StreamReader, SyncIoBridge};
 
 use super::manifest;
-use super::ranges::Ranges;
 use super::records::{BackupFile, BackupRecord, BackupState, RestoreRecord};
 use super::target::{TargetRecord, remote};
 use crate::Context;
 
 /// The directory of files that are being received. No project has this name.
 pub(super) const INCOMING: &str = ".incoming";
-const CHUNK: usize = 256 << 10;
-/// Hosts send something every 20 seconds.
-const STALL: Duration = Duration::from_secs(100);
+const CHUNK_SIZE: usize = 256 << 10;
+/// Timeout for a stalled upload. Hosts send data at least every 20 seconds.
+const STALL_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// The routes that host agents call for backup data.
 pub fn backup_endpoint() -> Router<Context> {
@@ -46,20 +47,24 @@ pub fn backup_endpoint() -> Router<Context> {
         .route(&format!("{BACKUPS_PATH}/{{id}}"), put(receive).patch(super::parts::receive).get(send))
 }
 
-pub(super) async fn host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
+pub(super) async fn authenticate_host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
     let token = headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok()?.strip_prefix("Bearer "));
     let hash = TokenHash::of(token.ok_or_else(ApiError::not_a_host)?);
     Ok(context.store.host_of_token(hash, clock::now()).await?.ok_or_else(ApiError::not_a_host)?.host.id)
 }
 
-/// The position that a request names; 0 if it names none.
+/// Returns the offset in a request's headers, or 0 if there is none.
 pub(super) fn offset(headers: &HeaderMap) -> Result<u64, ApiError> {
     let offset = headers.get(OFFSET_HEADER).map_or(Some(0), |it| it.to_str().ok()?.parse().ok());
     offset.ok_or_else(|| ApiError::malformed(format!("{OFFSET_HEADER} must be a number of bytes")))
 }
 
-/// The backup with this ID, while it runs on this host.
-pub(super) async fn running(context: &Context, id: &str, host: &HostId) -> Result<BackupRecord, ApiError> {
+/// Returns the backup with this ID if it is running on this host.
+pub(super) async fn running_backup(
+    context: &Context,
+    id: &str,
+    host: &HostId,
+) -> Result<BackupRecord, ApiError> {
     let awaits = |it: &BackupRecord| {
         it.state == BackupState::Running && it.task.as_ref().is_some_and(|it| it.1 == *host)
     };
@@ -67,29 +72,30 @@ pub(super) async fn running(context: &Context, id: &str, host: &HostId) -> Resul
     backup.ok_or_else(|| ApiError::not_found("no such backup is running on this host"))
 }
 
-/// Takes a whole backup in one request.
+/// Receives a whole backup in one request.
 async fn receive(
     State(context): State<Context>,
     PathPart(id): PathPart,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let host = host(&context, &headers).await?;
+    let host = authenticate_host(&context, &headers).await?;
     let chunks = stream::try_unfold(body.into_data_stream(), |mut body| async move {
-        let chunk = tokio::time::timeout(STALL, body.next()).await.ok().and_then(|it| it.transpose().ok());
+        let chunk =
+            tokio::time::timeout(STALL_TIMEOUT, body.next()).await.ok().and_then(|it| it.transpose().ok());
         io::Result::Ok(chunk.ok_or(io::ErrorKind::ConnectionAborted)?.map(|chunk| (chunk, body)))
     });
     store(&context, &id, &host, chunks.boxed()).await.map(|()| StatusCode::NO_CONTENT)
 }
 
-/// Encrypts a backup into its file, and records that.
+/// Encrypts a backup into its file and records the file.
 pub(super) async fn store(
     context: &Context,
     id: &str,
     host: &HostId,
     chunks: Chunks,
 ) -> Result<(), ApiError> {
-    let backup = running(context, id, host).await?;
+    let backup = running_backup(context, id, host).await?;
     let recipient = super::identity(context).await?.to_public();
     let incoming = context.backups.directory.join(INCOMING);
     let manifest = manifest::frame(&backup).map_err(|error| ApiError::internal(&error))?;
@@ -99,9 +105,9 @@ pub(super) async fn store(
             io::ErrorKind::ConnectionAborted => ApiError::malformed("the transfer was interrupted"),
             _ => disk_error(error),
         })?;
-    // A backup that has ended meanwhile must not get a file, which nothing would delete.
+    // A backup that has ended in the meantime must not get a file, because nothing would delete it.
     let _changes = context.backups.changes.lock().await;
-    running(context, id, host).await?;
+    running_backup(context, id, host).await?;
     let path = context.backups.directory.join(&backup.key);
     let moved = tokio::task::spawn_blocking(move || {
         DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(&path))?;
@@ -109,11 +115,11 @@ pub(super) async fn store(
         path.ancestors().skip(1).take(3).try_for_each(|directory| File::open(directory)?.sync_all())
     });
     moved.await.map_err(|error| ApiError::internal(&error))?.map_err(disk_error)?;
-    let note = move |it: &mut BackupRecord| {
+    let record_file = move |it: &mut BackupRecord| {
         it.file = Some(file.clone());
         true
     };
-    context.store.change_record(id, None, note).await?;
+    context.store.change_record(id, None, record_file).await?;
     Ok(())
 }
 
@@ -144,15 +150,15 @@ fn encrypt(
     let mut content = Sha256::new();
     let input =
         SyncIoBridge::new(InspectReader::new(StreamReader::new(chunks), |bytes| content.update(bytes)));
-    io::copy(&mut io::BufReader::with_capacity(CHUNK, input), &mut output)?;
+    io::copy(&mut io::BufReader::with_capacity(CHUNK_SIZE, input), &mut output)?;
     let Hashing(file, digest) = output.finish()?;
     file.as_file().sync_all()?;
-    let described = BackupFile {
+    let metadata = BackupFile {
         content_digest: format!("sha256:{}", hex::encode(content.finalize())),
         sha256: hex::encode(digest.finalize()),
         size: file.as_file().metadata()?.len(),
     };
-    Ok((file, described))
+    Ok((file, metadata))
 }
 
 fn decrypt<R: Read>(input: R, identity: &Identity) -> io::Result<age::stream::StreamReader<R>> {
@@ -185,7 +191,7 @@ pub(super) fn inspect(
 /// The encrypted file on the server's disk.
 pub(super) async fn read_local(context: &Context, backup: &BackupRecord) -> io::Result<Chunks> {
     let file = tokio::fs::File::open(context.backups.directory.join(&backup.key)).await?;
-    Ok(ReaderStream::with_capacity(file, CHUNK).boxed())
+    Ok(ReaderStream::with_capacity(file, CHUNK_SIZE).boxed())
 }
 
 /// Reads a file to its end, and compares it with what the server wrote.
@@ -201,9 +207,9 @@ pub(super) async fn verify(mut chunks: Chunks, expected: &BackupFile) -> Result<
     matches.then_some(()).ok_or_else(|| format!("checksum mismatch after {size} of {} bytes", expected.size))
 }
 
-trait Stored: Read + Seek + Send {}
+trait BackupSource: Read + Seek + Send {}
 
-impl<T: Read + Seek + Send> Stored for T {}
+impl<T: Read + Seek + Send> BackupSource for T {}
 
 /// Sends a backup to the host that is restoring it.
 async fn send(
@@ -211,7 +217,7 @@ async fn send(
     PathPart(id): PathPart,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (host, offset) = (host(&context, &headers).await?, offset(&headers)?);
+    let (host, offset) = (authenticate_host(&context, &headers).await?, offset(&headers)?);
     let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
     let backup = context.store.record::<BackupRecord>(&id).await?;
     let backup = backup.filter(|_| restores.iter().any(|it| it.host_id == host && it.reads(&id)));
@@ -219,24 +225,25 @@ async fn send(
     let unreadable = |error| ApiError::conflict(format!("cannot read {}: {error}", backup.location));
     let target = context.store.record::<TargetRecord>(&backup.target).await?;
     let size = backup.file.as_ref().ok_or_else(|| unreadable("it has no file".to_owned()))?.size;
-    let input: Box<dyn Stored> = match tokio::fs::File::open(context.backups.directory.join(&backup.key))
-        .await
-    {
-        Ok(file) => Box::new(file.into_std().await),
-        Err(error) => match remote(&context, target, &backup.key).map_err(unreadable)? {
-            Some(object) => Box::new(Ranges::open(object, size).await.map_err(describe).map_err(unreadable)?),
-            None => return Err(unreadable(describe(error))),
-        },
-    };
+    let input: Box<dyn BackupSource> =
+        match tokio::fs::File::open(context.backups.directory.join(&backup.key)).await {
+            Ok(file) => Box::new(file.into_std().await),
+            Err(error) => match remote(&context, target, &backup.key).map_err(unreadable)? {
+                Some(object) => {
+                    Box::new(RangeReader::open(object, size).await.map_err(describe).map_err(unreadable)?)
+                }
+                None => return Err(unreadable(describe(error))),
+            },
+        };
     let identity = super::identity(&context).await?;
-    let (sender, mut plain) = tokio::sync::mpsc::channel(2);
+    let (sender, mut plaintext) = tokio::sync::mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
         let forward = || {
             let mut reader = decrypt(input, &identity)?;
             manifest::skip_to(&mut reader, offset.min(size))?;
             loop {
-                let mut chunk = Vec::with_capacity(CHUNK);
-                (&mut reader).take(CHUNK as u64).read_to_end(&mut chunk)?;
+                let mut chunk = Vec::with_capacity(CHUNK_SIZE);
+                (&mut reader).take(CHUNK_SIZE as u64).read_to_end(&mut chunk)?;
                 if chunk.is_empty() || sender.blocking_send(Ok(Bytes::from(chunk))).is_err() {
                     return io::Result::Ok(());
                 }
@@ -247,13 +254,13 @@ async fn send(
             let _ = sender.blocking_send(Err(error));
         }
     });
-    // An error at the start, which is all of a small backup, can still be told in the response.
-    let first = plain
+    // An error in the first chunk, which is all of a small backup, can still be reported in the response status.
+    let first = plaintext
         .recv()
         .await
         .transpose()
         .map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))?;
-    let body = stream::iter(first.map(Ok)).chain(stream::poll_fn(move |cx| plain.poll_recv(cx)));
+    let body = stream::iter(first.map(Ok)).chain(stream::poll_fn(move |cx| plaintext.poll_recv(cx)));
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, [(OFFSET_HEADER, offset.to_string())], Body::from_stream(body)).into_response())
 }

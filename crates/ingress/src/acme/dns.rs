@@ -13,31 +13,30 @@ use host_proto::message::{CertFailed, CertFailure, CertIssued};
 use instant_acme::{AuthorizationStatus, ChallengeType, Error, Order};
 
 use super::transport::Transport;
-use super::{at_ca, complete, failure, new_order, register, transport};
+use super::{complete, failure, new_order, register, transport, with_ca_timeout};
 
 const PROVIDER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The lowest that Cloudflare accepts.
 const TTL: u32 = 60;
 
-/// Where records are published.
+/// A DNS provider that publishes challenge records.
 #[derive(Debug)]
 pub enum Provider {
     /// Dynamic updates to `HOST[:PORT]`.
     Rfc2136(String, Box<rfc2136::Key>),
-    /// An API URL, or nothing for the public one, and a token.
+    /// API URL (empty for the public API) and token.
     Cloudflare(String, Secret),
-    /// A URL, a user name or nothing, and the password or bearer token.
+    /// URL, user name (may be empty), and password or bearer token.
     Hook(String, String, Secret),
 }
 
 /// One TXT value.
 #[derive(Debug, Clone, Copy)]
-pub struct Txt<'a> {
+pub struct TxtRecord<'a> {
     /// The zone that contains it.
     pub zone: &'a str,
     /// Its name, without a trailing dot.
     pub name: &'a str,
-    /// The value.
     pub value: &'a str,
 }
 
@@ -52,7 +51,7 @@ pub fn record_name(domain: &str) -> String {
     format!("_acme-challenge.{}", domain.trim_start_matches("*."))
 }
 
-/// Reads `HOST[:PORT]` of a name server.
+/// Parses a name server's `HOST[:PORT]`.
 pub fn name_server(text: &str) -> Option<(String, u16)> {
     let authority: http::uri::Authority = text.parse().ok()?;
     let port = match text.strip_prefix(authority.host()).filter(|_| !authority.host().is_empty())? {
@@ -63,14 +62,14 @@ pub fn name_server(text: &str) -> Option<(String, u16)> {
 }
 
 impl Provider {
-    /// Adds a value, and waits until the name servers have it; those of the zone if `name_servers` is empty.
+    /// Adds a value and waits for it to propagate to `name_servers`, or to the zone's name servers if that is empty.
     ///
     /// # Errors
-    /// The cause, for operators.
-    pub async fn publish(&self, txt: Txt<'_>, name_servers: &[String]) -> Result<(), String> {
+    /// Returns a message for operators.
+    pub async fn publish(&self, txt: TxtRecord<'_>, name_servers: &[String]) -> Result<(), String> {
         self.change(Change::Add, txt)
             .await
-            .map_err(|why| format!("cannot add the record {}: {why}", txt.name))?;
+            .map_err(|reason| format!("cannot add the record {}: {reason}", txt.name))?;
         propagation::wait(txt, name_servers).await
     }
 
@@ -78,21 +77,21 @@ impl Provider {
     ///
     /// # Errors
     /// The cause, for operators.
-    pub async fn remove(&self, txt: Txt<'_>) -> Result<(), String> {
+    pub async fn remove(&self, txt: TxtRecord<'_>) -> Result<(), String> {
         self.change(Change::Remove, txt)
             .await
-            .map_err(|why| format!("cannot remove the record {}: {why}", txt.name))
+            .map_err(|reason| format!("cannot remove the record {}: {reason}", txt.name))
     }
 
-    async fn change(&self, change: Change, txt: Txt<'_>) -> Result<(), crate::BoxError> {
-        let done = async {
+    async fn change(&self, change: Change, txt: TxtRecord<'_>) -> Result<(), crate::BoxError> {
+        let update = async {
             match self {
                 Self::Rfc2136(server, key) => rfc2136::update(server, key, change, txt).await,
                 Self::Cloudflare(url, token) => web::cloudflare(url, token, change, txt).await,
                 Self::Hook(url, user, secret) => web::hook(url, user, secret, change, txt).await,
             }
         };
-        tokio::time::timeout(PROVIDER_TIMEOUT, done)
+        tokio::time::timeout(PROVIDER_TIMEOUT, update)
             .await
             .map_err(|_| "the DNS provider did not answer in time")?
     }
@@ -101,7 +100,7 @@ impl Provider {
 /// An order that waits for its TXT record.
 pub struct Pending<'a> {
     acme: &'a Acme,
-    wanted: &'a AcmeOrder,
+    request: &'a AcmeOrder,
     transport: Transport,
     order: Order,
     /// The value to publish; `None` if the CA has validated the name recently.
@@ -113,15 +112,16 @@ impl<'a> Pending<'a> {
     ///
     /// # Errors
     /// The failure at the CA.
-    pub async fn begin(acme: &'a Acme, wanted: &'a AcmeOrder) -> Result<Self, CertFailed> {
-        let transport = transport(acme, wanted)?;
-        let (order, value) = at_ca(acme, wanted, &transport, place(acme, wanted, transport.clone())).await?;
-        Ok(Self { acme, wanted, transport, order, value })
+    pub async fn begin(acme: &'a Acme, request: &'a AcmeOrder) -> Result<Self, CertFailed> {
+        let transport = transport(acme, request)?;
+        let (order, value) =
+            with_ca_timeout(acme, request, &transport, place_order(acme, request, transport.clone())).await?;
+        Ok(Self { acme, request, transport, order, value })
     }
 
     /// The failure of an order whose record could not be published. It does not count against the CA's limits.
-    pub fn abandon(self, why: String) -> CertFailed {
-        failure(self.wanted, CertFailure::DnsMismatch, why)
+    pub fn abandon(self, reason: String) -> CertFailed {
+        failure(self.request, CertFailure::DnsMismatch, reason)
     }
 
     /// Has the CA validate the record, and fetches the certificate.
@@ -129,17 +129,17 @@ impl<'a> Pending<'a> {
     /// # Errors
     /// The failure at the CA.
     pub async fn finish(self) -> Result<CertIssued, CertFailed> {
-        let issued = complete(self.order, self.wanted, ChallengeType::Dns01);
-        at_ca(self.acme, self.wanted, &self.transport, issued).await
+        let issued = complete(self.order, self.request, ChallengeType::Dns01);
+        with_ca_timeout(self.acme, self.request, &self.transport, issued).await
     }
 }
 
-async fn place(
+async fn place_order(
     acme: &Acme,
-    wanted: &AcmeOrder,
+    request: &AcmeOrder,
     transport: Transport,
 ) -> Result<(Order, Option<String>), Error> {
-    let mut order = new_order(&register(acme, transport).await?, wanted).await?;
+    let mut order = new_order(&register(acme, transport).await?, request).await?;
     let (mut authorizations, mut value) = (order.authorizations(), None);
     while let Some(mut authorization) = authorizations.next().await.transpose()? {
         if authorization.status == AuthorizationStatus::Pending {

@@ -10,7 +10,7 @@ use host_proto::desired::AcmeOrder;
 use host_proto::message::CertFailure::{self, DnsMismatch, Unreachable};
 use http::{Request, Response, header};
 use http_body_util::Empty;
-use outbound::trust::{Judge, Shown};
+use outbound::trust::{PresentedChain, TrustPolicy};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
@@ -21,18 +21,18 @@ use crate::{BoxError, CHALLENGE_PATH};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for the other ingress hosts to apply a new route.
-const SETTLE: Duration = Duration::from_secs(3);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_ADDRESSES: usize = 16;
 /// Let's Encrypt's limit.
 const MAX_REDIRECTS: usize = 10;
 
-/// What an address says to a challenge.
+/// Result of probing one address with a challenge.
 #[derive(PartialEq, Eq)]
-enum Answer {
-    Right,
+enum ProbeResult {
+    Correct,
     Wrong,
-    Silent,
-    /// Its redirects end at this URL without the right answer, for this reason.
+    NoResponse,
+    /// The redirects did not end in the correct response. Holds the last URL and the reason.
     Misdirected(String, String),
 }
 
@@ -41,57 +41,57 @@ pub(super) async fn run(
     order: &AcmeOrder,
     port: u16,
     thumbprint: &str,
-    ours: &[IpAddr],
+    ingress_ips: &[IpAddr],
 ) -> Result<(), (CertFailure, String)> {
     let name = &order.name;
-    let fix = format!("point it to an ingress host ({})", list(ours));
+    let fix = format!("point it to an ingress host ({})", list(ingress_ips));
     let resolved = outbound::dns::addresses(name).await;
     let mut addresses =
         resolved.map_err(|_| (DnsMismatch, format!("DNS has no address for {name}; {fix}")))?;
     addresses.truncate(MAX_ADDRESSES);
-    let settled = Instant::now() + SETTLE;
-    let answers = loop {
-        let answers = join_all(addresses.iter().map(|ip| probe(order, (*ip, port).into(), thumbprint))).await;
-        if answers.iter().all(|it| *it == Answer::Right) || Instant::now() >= settled {
-            break answers;
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    let results = loop {
+        let results = join_all(addresses.iter().map(|ip| probe(order, (*ip, port).into(), thumbprint))).await;
+        if results.iter().all(|it| *it == ProbeResult::Correct) || Instant::now() >= deadline {
+            break results;
         }
-        sleep(SETTLE / 6).await;
+        sleep(SETTLE_TIMEOUT / 6).await;
     };
-    if let Some(Answer::Misdirected(url, why)) =
-        answers.iter().find(|it| matches!(it, Answer::Misdirected(..)))
+    if let Some(ProbeResult::Misdirected(url, reason)) =
+        results.iter().find(|it| matches!(it, ProbeResult::Misdirected(..)))
     {
         let fix = format!("let {CHALLENGE_PATH} reach an ingress host");
-        return Err((Unreachable, format!("{name} redirects the challenge to {url}: {why}; {fix}")));
+        return Err((Unreachable, format!("{name} redirects the challenge to {url}: {reason}; {fix}")));
     }
-    let elsewhere =
+    let mismatch =
         |found| (DnsMismatch, format!("DNS points to another address: {name} resolves to {found}; {fix}"));
-    match addresses.iter().zip(&answers).find(|(_, answer)| **answer == Answer::Wrong) {
-        Some((ip, _)) if ours.contains(ip) => Err((
+    match addresses.iter().zip(&results).find(|(_, result)| **result == ProbeResult::Wrong) {
+        Some((ip, _)) if ingress_ips.contains(ip) => Err((
             Unreachable,
             format!("another program answers on {ip} port {port}; see `muster ingress status`"),
         )),
-        Some((ip, _)) => Err(elsewhere(ip.to_string())),
-        None if answers.contains(&Answer::Right) => Ok(()),
-        None if addresses.iter().any(|ip| ours.contains(ip)) => Err((
+        Some((ip, _)) => Err(mismatch(ip.to_string())),
+        None if results.contains(&ProbeResult::Correct) => Ok(()),
+        None if addresses.iter().any(|ip| ingress_ips.contains(ip)) => Err((
             Unreachable,
             format!("{name} ({}) does not answer on port {port}; check the firewall", list(&addresses)),
         )),
-        None => Err(elsewhere(format!("{}, where port {port} does not answer", list(&addresses)))),
+        None => Err(mismatch(format!("{}, where port {port} does not answer", list(&addresses)))),
     }
 }
 
-async fn probe(order: &AcmeOrder, address: SocketAddr, thumbprint: &str) -> Answer {
+async fn probe(order: &AcmeOrder, address: SocketAddr, thumbprint: &str) -> ProbeResult {
     let first =
         Url::parse(&format!("http://{}:{}{CHALLENGE_PATH}{}", order.name, address.port(), order.cert_id));
-    let Ok(mut url) = first else { return Answer::Silent };
-    let (expected, mut why) = (format!("{}.{thumbprint}", order.cert_id), "too many redirects".to_owned());
+    let Ok(mut url) = first else { return ProbeResult::NoResponse };
+    let (expected, mut reason) = (format!("{}.{thumbprint}", order.cert_id), "too many redirects".to_owned());
     for redirects in 0..=MAX_REDIRECTS {
         let fetched = timeout(PROBE_TIMEOUT, fetch(&url, &order.name, address)).await;
         let response = match fetched.unwrap_or_else(|_| Err("no response".into())) {
             Ok(response) => response,
-            Err(_) if redirects == 0 => return Answer::Silent,
+            Err(_) if redirects == 0 => return ProbeResult::NoResponse,
             Err(error) => {
-                why = error.to_string();
+                reason = error.to_string();
                 break;
             }
         };
@@ -99,18 +99,18 @@ async fn probe(order: &AcmeOrder, address: SocketAddr, thumbprint: &str) -> Answ
             response.headers().get(header::LOCATION).and_then(|it| url.join(it.to_str().ok()?).ok());
         match location.filter(|_| response.status().is_redirection()) {
             Some(next) => url = next,
-            None if response.body().trim_ascii_end() == expected.as_bytes() => return Answer::Right,
-            None if redirects == 0 => return Answer::Wrong,
+            None if response.body().trim_ascii_end() == expected.as_bytes() => return ProbeResult::Correct,
+            None if redirects == 0 => return ProbeResult::Wrong,
             None => {
-                why = format!("wrong response ({})", response.status());
+                reason = format!("wrong response ({})", response.status());
                 break;
             }
         }
     }
-    Answer::Misdirected(url.as_str().chars().take(200).collect(), why)
+    ProbeResult::Misdirected(url.as_str().chars().take(200).collect(), reason)
 }
 
-/// One request. `address` is where `name` is being checked.
+/// Sends one request. Requests for `name` go to `address`, the address being checked.
 async fn fetch(url: &Url, name: &str, address: SocketAddr) -> Result<Response<Bytes>, BoxError> {
     let (host, port) = (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(0));
     // A CA that validates on another port than 80 is a private one, with its own rules.
@@ -136,7 +136,7 @@ async fn fetch(url: &Url, name: &str, address: SocketAddr) -> Result<Response<By
     exchange(tls.connect(host.to_owned().try_into()?, stream).await?, request).await
 }
 
-/// Addresses that no CA reaches, and to which a stranger's redirect must not send us.
+/// Addresses that no CA can reach, and to which an untrusted redirect must not send us.
 fn is_local(ip: IpAddr) -> bool {
     match ip.to_canonical() {
         IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local() || ip.is_unspecified(),
@@ -148,8 +148,8 @@ fn is_local(ip: IpAddr) -> bool {
 #[derive(Debug)]
 struct AnyCertificate;
 
-impl Judge for AnyCertificate {
-    fn judge(&self, _: &Shown<'_>) -> Result<(), rustls::Error> {
+impl TrustPolicy for AnyCertificate {
+    fn verify_chain(&self, _: &PresentedChain<'_>) -> Result<(), rustls::Error> {
         Ok(())
     }
 }

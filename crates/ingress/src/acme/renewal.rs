@@ -18,14 +18,14 @@ use crate::BoxError;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The CA's suggestion.
+/// The renewal window suggested by the CA.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Window {
     /// The earliest time to renew, in Unix seconds.
     pub start: i64,
-    /// The latest one.
+    /// The latest time to renew, in Unix seconds.
     pub end: i64,
-    /// When to ask again; zero if the CA does not say.
+    /// When to poll again; zero if the CA does not specify it.
     pub retry_after: Duration,
 }
 

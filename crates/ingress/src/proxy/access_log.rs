@@ -17,7 +17,7 @@ use crate::lock;
 
 /// The file is rotated at this size, and one old file is kept.
 const MAX_FILE: u64 = 64 << 20;
-/// Lines are dropped while a worker has this much waiting.
+/// Lines are dropped while a worker's buffer holds this many bytes.
 const MAX_BUFFER: usize = 16 << 20;
 
 pub(super) struct AccessLog {
@@ -50,7 +50,7 @@ fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
     OpenOptions::new().create(true).append(true).mode(0o600).open(path)?.write_all(lines)
 }
 
-/// What is kept of a request until it is logged.
+/// Request data retained for the access log.
 pub(super) struct Entry {
     log: Arc<AccessLog>,
     client: IpAddr,

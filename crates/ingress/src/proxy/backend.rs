@@ -16,10 +16,10 @@ use super::body::RequestBody;
 use crate::{BoxError, lock};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A backend whose kernel acknowledges nothing for this long is gone. A slow application still acknowledges.
+/// A backend whose kernel sends no ACK for this long is considered dead. A slow application still ACKs.
 const DEAD_AFTER: Duration = Duration::from_secs(4);
 const EJECT_MS: u64 = 10_000;
-/// Most idle connections per worker and kind.
+/// Maximum idle connections per worker and pool kind.
 const MAX_IDLE: usize = 256;
 /// Streams per HTTP/2 connection. Servers commonly allow 100, and further requests would queue behind long streams.
 const MAX_STREAMS: usize = 100;
@@ -95,7 +95,7 @@ impl Backend {
         })
     }
 
-    /// Whether it should get a request. When an ejection ends, a single request is admitted as a probe.
+    /// Whether the backend should receive a request. When an ejection ends, a single request is admitted as a probe.
     pub(super) fn admits(&self) -> bool {
         let until = self.ejected_until.load(Relaxed);
         let probe = |now| {
@@ -112,7 +112,7 @@ impl Backend {
         self.retain(|_| false);
     }
 
-    /// It has left the table.
+    /// Marks the backend as removed from the routing table and closes its idle connections.
     pub(super) fn retire(&self) {
         self.retired.store(true, Relaxed);
         self.retain(|_| false);
@@ -186,7 +186,7 @@ impl Lease {
         Self { backend: backend.clone(), worker, kind, sender: None }
     }
 
-    /// Takes the most recently used connection that is ready; whether there was one.
+    /// Takes the most recently used ready connection. Returns whether there was one.
     pub(super) fn reuse(&mut self, now: Instant) -> bool {
         let mut pools = lock(&self.backend.shards[self.worker].pools);
         let pool = &mut pools[self.kind as usize];

@@ -1,5 +1,5 @@
-//! Basic authentication (RFC 7617). The slow hash is computed only until a user's password has been seen once; from then
-//! on, right and wrong passwords cost one SHA-256. Guessing is limited by address.
+//! Basic authentication (RFC 7617). The slow hash is computed only until a user's password has been verified once;
+//! after that, each attempt costs one SHA-256. Failed attempts are rate-limited per address.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -20,22 +20,22 @@ pub(super) const UNAUTHORIZED: Failure =
     Failure(StatusCode::UNAUTHORIZED, "a user name and password are required");
 const THROTTLED: Failure = Failure(StatusCode::TOO_MANY_REQUESTS, "too many wrong passwords; wait a minute");
 
-/// Wrong passwords per user, address and window.
+/// Maximum failed attempts per user, address and window.
 const MAX_FAILURES: u8 = 10;
 const WINDOW: Duration = Duration::from_secs(60);
 /// When this many addresses have failed in one window, the user is locked until it ends.
 const MAX_ADDRESSES: usize = 4096;
-/// Longest wait for a turn to compute a slow hash.
+/// Timeout for acquiring the hash lock.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Held while a slow hash is computed.
-pub(super) type Turn = Arc<tokio::sync::Mutex<()>>;
+pub(super) type HashLock = Arc<tokio::sync::Mutex<()>>;
 
-/// One password hash, with what was learnt about it.
+/// A password hash with its cached digest and failure counts.
 pub(super) struct Verifier {
     hash: Secret,
-    turn: Turn,
-    known: OnceLock<Digest>,
+    hash_lock: HashLock,
+    verified_digest: OnceLock<Digest>,
     failures: Mutex<(Instant, HashMap<IpAddr, u8>)>,
 }
 
@@ -47,19 +47,19 @@ pub(super) async fn check(
     let (user, password) = header.as_ref().and_then(credentials).ok_or(UNAUTHORIZED)?;
     let verifier = users.get(&user).ok_or(UNAUTHORIZED)?.clone();
     let (digest, source) = (verifier.digest(&password), source(ip));
-    if let Some(verdict) = verifier.quickly(digest, source) {
+    if let Some(verdict) = verifier.fast_check(digest, source) {
         return verdict;
     }
-    let turn = verifier.turn.clone().lock_owned();
-    let turn = tokio::time::timeout(QUEUE_TIMEOUT, turn).await.map_err(|_| THROTTLED)?;
-    if let Some(verdict) = verifier.quickly(digest, source) {
+    let hash_lock = verifier.hash_lock.clone().lock_owned();
+    let hash_lock = tokio::time::timeout(QUEUE_TIMEOUT, hash_lock).await.map_err(|_| THROTTLED)?;
+    if let Some(verdict) = verifier.fast_check(digest, source) {
         return verdict;
     }
-    // The thread keeps the turn, so a client that leaves early does not free it.
-    let slowly = tokio::task::spawn_blocking(move || {
-        let (_turn, started) = (turn, Instant::now());
+    // The blocking thread holds the lock, so a client that disconnects early does not release it.
+    let slow_check = tokio::task::spawn_blocking(move || {
+        let (_guard, started) = (hash_lock, Instant::now());
         if crate::password::verify(&verifier.hash, &password) {
-            verifier.known.get_or_init(|| digest);
+            verifier.verified_digest.get_or_init(|| digest);
             return Ok(());
         }
         *lock(&verifier.failures).1.entry(source).or_default() += 1;
@@ -67,7 +67,7 @@ pub(super) async fn check(
         std::thread::sleep(started.elapsed() * 3);
         Err(UNAUTHORIZED)
     });
-    slowly.await.unwrap_or(Err(UNAUTHORIZED))
+    slow_check.await.unwrap_or(Err(UNAUTHORIZED))
 }
 
 fn credentials(header: &HeaderValue) -> Option<(String, Vec<u8>)> {
@@ -87,9 +87,14 @@ fn source(ip: IpAddr) -> IpAddr {
 }
 
 impl Verifier {
-    pub(super) fn new(hash: &Secret, turn: &Turn) -> Arc<Self> {
+    pub(super) fn new(hash: &Secret, hash_lock: &HashLock) -> Arc<Self> {
         let failures = Mutex::new((Instant::now(), HashMap::new()));
-        Arc::new(Self { hash: hash.clone(), turn: turn.clone(), known: OnceLock::new(), failures })
+        Arc::new(Self {
+            hash: hash.clone(),
+            hash_lock: hash_lock.clone(),
+            verified_digest: OnceLock::new(),
+            failures,
+        })
     }
 
     pub(super) fn is_for(&self, hash: &Secret) -> bool {
@@ -100,16 +105,17 @@ impl Verifier {
         digest::digest(&digest::SHA256, &[self.hash.expose().as_bytes(), password].concat())
     }
 
-    /// The verdict, unless it needs the slow hash.
-    fn quickly(&self, digest: Digest, source: IpAddr) -> Option<Result<(), Failure>> {
+    /// Returns the result if it can be determined without the slow hash.
+    fn fast_check(&self, digest: Digest, source: IpAddr) -> Option<Result<(), Failure>> {
         let (since, failures) = &mut *lock(&self.failures);
         if since.elapsed() >= WINDOW {
-            (*since, *failures) = (Instant::now(), HashMap::new());
+            *since = Instant::now();
+            *failures = HashMap::new();
         }
         if failures.len() >= MAX_ADDRESSES || failures.get(&source).is_some_and(|it| *it >= MAX_FAILURES) {
             return Some(Err(THROTTLED));
         }
-        let verdict = verify_slices_are_equal(self.known.get()?.as_ref(), digest.as_ref());
+        let verdict = verify_slices_are_equal(self.verified_digest.get()?.as_ref(), digest.as_ref());
         Some(verdict.map_err(|_| UNAUTHORIZED).inspect_err(|_| *failures.entry(source).or_default() += 1))
     }
 }

@@ -1,4 +1,4 @@
-//! The request body on its way to a backend: streamed, size-limited, and observable while it is sent.
+//! The request body sent to a backend: streamed, size-limited, and observable while in transit.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -10,10 +10,10 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 use crate::{BoxError, lock};
 
-/// The state of an upload, which tells the client's faults from the backend's.
+/// Upload progress, used to distinguish client faults from backend faults.
 #[derive(Clone, Copy)]
 pub(super) enum Upload {
-    /// Data was last passed on at this time.
+    /// Data was last forwarded at this time.
     Sent(Instant),
     /// Waiting for the client since this time.
     Waiting(Instant),

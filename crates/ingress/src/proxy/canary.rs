@@ -11,7 +11,7 @@ use crate::lock;
 
 /// 2^64 divided by the golden ratio. Its multiples are spread evenly and, unlike every nth request, follow no period
 /// that the traffic could have too.
-const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// One stage of a canary release.
 pub(super) struct Stage {
@@ -24,7 +24,7 @@ pub(super) struct Stage {
 #[repr(align(128))]
 struct Shard {
     sequence: AtomicU64,
-    counted: Mutex<Comparison>,
+    counts: Mutex<Comparison>,
 }
 
 impl Stage {
@@ -42,18 +42,18 @@ impl Stage {
             // The lower half changes with privacy extensions.
             IpAddr::V6(ip) => u64::try_from(ip.to_bits() >> 64).unwrap_or(0),
         };
-        let is_canary = key.wrapping_mul(GOLDEN) / (u64::MAX / 100 + 1) < self.percent;
+        let is_canary = key.wrapping_mul(GOLDEN_RATIO) / (u64::MAX / 100 + 1) < self.percent;
         Probe { shard, is_canary, failed: false, started: Instant::now() }
     }
 
     pub(super) fn total(&self) -> Comparison {
         let mut total = Comparison::default();
-        self.workers.iter().for_each(|it| total.add(&lock(&it.counted)));
+        self.workers.iter().for_each(|it| total.add(&lock(&it.counts)));
         total
     }
 }
 
-/// One request, which is counted when this is dropped. So one that its client abandons counts with the time that it waited.
+/// Tracks one request and records it on drop, so an abandoned request counts with the time its client waited.
 pub(super) struct Probe<'a> {
     shard: &'a Shard,
     started: Instant,
@@ -64,7 +64,7 @@ pub(super) struct Probe<'a> {
 impl Drop for Probe<'_> {
     fn drop(&mut self) {
         let duration_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
-        let Comparison { baseline, canary } = &mut *lock(&self.shard.counted);
+        let Comparison { baseline, canary } = &mut *lock(&self.shard.counts);
         if self.is_canary { canary } else { baseline }.record(duration_us, self.failed);
     }
 }

@@ -1,4 +1,4 @@
-//! What the requests of one client connection share.
+//! State shared by the requests of one client connection.
 
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
@@ -13,7 +13,7 @@ pub(super) struct Client {
     pub(super) tls: bool,
     /// Index of the worker thread.
     pub(super) worker: usize,
-    /// Requests begun and finished, for the idle timeout.
+    /// Numbers of requests started and finished, for the idle timeout.
     pub(super) started: AtomicU64,
     pub(super) finished: AtomicU64,
     _slot: OwnedSemaphorePermit,

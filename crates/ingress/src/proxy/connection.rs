@@ -26,7 +26,7 @@ const MAX_STREAMS: u32 = 250;
 /// Idleness is sampled this often per timeout, which spares each request a timer.
 const IDLE_SAMPLES: u32 = 5;
 
-/// What all connections share.
+/// State shared by all connections.
 pub(super) struct Server {
     pub(super) table: Arc<ArcSwap<Table>>,
     pub(super) tls: TlsAcceptor,

@@ -1,5 +1,5 @@
-//! Forward authentication. The service is asked through its own route, so a rule cannot make the host connect to anything
-//! but replicas. Only status 2xx admits a request.
+//! Forward authentication. The auth service is reached through its own route, so a rule cannot make the host connect to
+//! anything but replicas. Only a 2xx status admits a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,15 +21,15 @@ const NOT_SERVED: Failure =
     Failure(StatusCode::SERVICE_UNAVAILABLE, "no domain serves the forward auth address");
 const PROTECTED: Failure =
     Failure(StatusCode::SERVICE_UNAVAILABLE, "the forward auth address itself requires authentication");
-const NO_ANSWER: &str = "the forward auth service did not answer";
+const NO_RESPONSE: &str = "the forward auth service did not answer";
 /// The body of an approval is read within these limits, so that its connection can be reused.
 const DRAIN: (usize, Duration) = (64 * 1024, Duration::from_secs(1));
 
 /// The request to the authentication service.
-pub(super) struct Question {
+pub(super) struct AuthRequest {
     route: Arc<Route>,
     request: Request<RequestBody>,
-    copy: Vec<HeaderName>,
+    copy_headers: Vec<HeaderName>,
     sign_in: Option<HeaderValue>,
 }
 
@@ -37,10 +37,10 @@ pub(super) enum Verdict {
     /// With the cookies that the service sets.
     Approved(Vec<HeaderValue>),
     SignIn(HeaderValue),
-    Refused(Response<Incoming>),
+    Denied(Response<Incoming>),
 }
 
-impl Question {
+impl AuthRequest {
     /// `original` has its forwarded headers, and still the target that the client sent.
     pub(super) fn new(
         table: &Table,
@@ -73,30 +73,32 @@ impl Question {
         route.retarget(&mut request, name).ok_or(NOT_SERVED)?;
         let sign_in = auth.sign_in.as_ref().filter(|_| is_navigation(original)).and_then(|url| {
             let scheme = if origin.secure { "https" } else { "http" };
-            let back = format!("{scheme}://{}{target}", host.to_str().ok()?);
+            let return_url = format!("{scheme}://{}{target}", host.to_str().ok()?);
             let separator = if url.contains('?') { '&' } else { '?' };
-            format!("{url}{separator}rd={}", utf8_percent_encode(&back, NON_ALPHANUMERIC)).try_into().ok()
+            format!("{url}{separator}rd={}", utf8_percent_encode(&return_url, NON_ALPHANUMERIC))
+                .try_into()
+                .ok()
         });
         Ok(Self {
             route,
             request,
-            copy: auth.copy_headers.iter().flat_map(|it| it.parse()).collect(),
+            copy_headers: auth.copy_headers.iter().flat_map(|it| it.parse()).collect(),
             sign_in,
         })
     }
 
     /// After an approval, `fields` has the copied headers of the response and none of the client's of those names.
-    pub(super) async fn ask(self, fields: &mut HeaderMap, record: &mut Record) -> Result<Verdict, Failure> {
+    pub(super) async fn send(self, fields: &mut HeaderMap, record: &mut Record) -> Result<Verdict, Failure> {
         let sent = forward::send(&self.route, self.request, record).await;
-        let response = sent.map_err(|Failure(status, _)| Failure(status, NO_ANSWER))?;
+        let response = sent.map_err(|Failure(status, _)| Failure(status, NO_RESPONSE))?;
         if let Some(url) = self.sign_in.filter(|_| response.status() == StatusCode::UNAUTHORIZED) {
             return Ok(Verdict::SignIn(url));
         }
         if !response.status().is_success() {
-            return Ok(Verdict::Refused(response));
+            return Ok(Verdict::Denied(response));
         }
         let (head, body) = response.into_parts();
-        for name in &self.copy {
+        for name in &self.copy_headers {
             fields.remove(name);
             for value in head.headers.get_all(name) {
                 fields.append(name, value.clone());

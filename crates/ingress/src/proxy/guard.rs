@@ -1,4 +1,4 @@
-//! A route's access rules, parsed once. A rule that cannot be parsed admits nobody.
+//! A route's access rules, parsed once. A rule that cannot be parsed denies all requests.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -17,10 +17,10 @@ use super::path::Prefixes;
 const AMBIGUOUS: Failure =
     Failure(StatusCode::BAD_REQUEST, "the spelling of the path does not tell which access rules apply");
 const FORBIDDEN: Failure = Failure(StatusCode::FORBIDDEN, "this address is not allowed");
-/// With these, some frameworks serve another path than the requested one.
+/// Headers that make some frameworks serve a different path than the requested one.
 const REWRITES: [&str; 3] = ["x-original-url", "x-original-uri", "x-rewrite-url"];
 
-/// All rules of a route's name.
+/// All access rules for a route's domain name.
 pub(super) struct Guards {
     prefixes: Prefixes,
     guards: Vec<Arc<Guard>>,
@@ -84,8 +84,9 @@ impl Guards {
 
 impl Guard {
     pub(super) fn admit(&self, origin: Origin) -> Result<(), Failure> {
-        let lists = |ranges: &Vec<IpNet>| origin.known && ranges.iter().any(|it| it.contains(&origin.ip));
-        self.allow.as_ref().is_none_or(lists).then_some(()).ok_or(FORBIDDEN)
+        let is_allowed =
+            |ranges: &Vec<IpNet>| origin.known && ranges.iter().any(|it| it.contains(&origin.ip));
+        self.allow.as_ref().is_none_or(is_allowed).then_some(()).ok_or(FORBIDDEN)
     }
 
     pub(super) fn authenticates(&self) -> bool {

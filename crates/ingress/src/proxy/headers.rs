@@ -13,17 +13,17 @@ static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto"
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
-/// Where a request came from: the peer, or the client that trusted proxies name.
+/// Origin of a request: the peer, or the client reported by trusted proxies.
 #[derive(Clone, Copy)]
 pub(super) struct Origin {
     pub(super) ip: IpAddr,
-    /// False if a trusted proxy names the client in a form that cannot be read. `ip` is then the proxy's.
+    /// False if a trusted proxy's client address cannot be parsed. `ip` is then the proxy's.
     pub(super) known: bool,
     pub(super) secure: bool,
 }
 
 impl Origin {
-    pub(super) fn of(table: &Table, client: &Client, headers: &HeaderMap) -> Self {
+    pub(super) fn resolve(table: &Table, client: &Client, headers: &HeaderMap) -> Self {
         let mut origin = Self { ip: client.ip, known: true, secure: client.tls };
         if !table.trusts(client.ip) {
             return origin;
@@ -102,7 +102,7 @@ fn is_reserved(name: &str) -> bool {
     }
 }
 
-/// Replaces what the client claims about itself with what the proxy knows.
+/// Replaces client-supplied forwarding headers with the proxy's own values.
 pub(super) fn forward(headers: &mut HeaderMap, client: &Client, origin: Origin, host: &HeaderValue) {
     let trailers = has_token(headers, &TE, b"trailers");
     strip(headers, is_reserved);

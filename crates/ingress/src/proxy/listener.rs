@@ -1,4 +1,4 @@
-//! Listening sockets, and the worker threads that accepted connections are dealt to in turn.
+//! Listening sockets, and the worker threads that receive accepted connections round-robin.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -16,20 +16,21 @@ pub struct Prefixes(Vec<(String, String)>);
 impl Prefixes {
     /// `prefixes` have no trailing slash, and are ordered longest first.
     pub fn new<'a>(prefixes: impl IntoIterator<Item = &'a str>) -> Self {
-        Self(prefixes.into_iter().map(|it| (it.to_owned(), loosely(it).unwrap_or_default())).collect())
+        Self(prefixes.into_iter().map(|it| (it.to_owned(), normalize(it).unwrap_or_default())).collect())
     }
 
-    /// The index of the longest prefix of a path.
+    /// Returns the index of the longest matching prefix.
     ///
     /// # Errors
-    /// When the most lenient reading of the path has another prefix than the literal one.
+    /// Fails if the leniently normalised path matches a different prefix than the literal one.
     pub fn longest(&self, path: &str) -> Result<Option<usize>, Ambiguous> {
         let literal = self.0.iter().position(|(prefix, _)| is_under(path, prefix));
         if self.0.iter().all(|(prefix, _)| prefix.is_empty()) {
             return Ok(literal);
         }
         let agrees = |path: &str| {
-            loosely(path).is_some_and(|path| self.0.iter().position(|(_, it)| is_under(&path, it)) == literal)
+            normalize(path)
+                .is_some_and(|path| self.0.iter().position(|(_, it)| is_under(&path, it)) == literal)
         };
         // Servlet containers remove parameters before they decode.
         let without_parameters =
@@ -47,23 +48,23 @@ pub(super) fn is_under(path: &str, prefix: &str) -> bool {
 
 /// The path decoded and in lower case, without empty segments, parameters and what Windows ignores. `None` if it has a
 /// parent segment.
-fn loosely(path: &str) -> Option<String> {
+fn normalize(path: &str) -> Option<String> {
     let decode = |bytes: &[u8]| percent_decode(bytes).collect::<Vec<_>>();
     let bytes = (0..MAX_DECODINGS).fold(path.as_bytes().to_vec(), |bytes, _| decode(&bytes));
     if decode(&bytes) != bytes {
         return None;
     }
-    // By way of upper case, which also folds letters such as the dotless i.
+    // Upper-casing first also folds letters such as the dotless i.
     let text = String::from_utf8_lossy(&bytes).to_uppercase().to_lowercase();
     let is_blank = |it: char| it.is_whitespace() || it.is_control() || it == char::REPLACEMENT_CHARACTER;
-    let mut loose = String::new();
+    let mut normalized = String::new();
     for segment in text.split(['/', '\\']) {
         let segment = segment.split([';', '?', '#', '\0']).next().unwrap_or_default();
         match segment.trim_start_matches(is_blank).trim_end_matches(|it| is_blank(it) || it == '.') {
             "" if segment.matches('.').count() > 1 => return None,
             "" => {}
-            name => loose.extend(["/", name]),
+            name => normalized.extend(["/", name]),
         }
     }
-    Some(loose)
+    Some(normalized)
 }

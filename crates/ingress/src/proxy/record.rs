@@ -19,7 +19,7 @@ use super::backend::Lease;
 use super::client::Client;
 use crate::BoxError;
 
-/// Logged when the client leaves before the response, as nginx does.
+/// Status logged when the client disconnects before the response, as in nginx.
 const CLIENT_CLOSED: u16 = 499;
 
 /// A service's counters, sharded by worker.
@@ -117,7 +117,7 @@ impl Drop for Record {
     }
 }
 
-/// A backend's body or one of the proxy's own.
+/// A response body from a backend or from the proxy itself.
 pub(super) struct ResponseBody {
     source: Either<Incoming, Full<Bytes>>,
     record: Record,

@@ -1,4 +1,4 @@
-//! Routes a request, answers what the proxy answers itself, and rewrites the rest for its backend.
+//! Routes a request, generates the proxy's own responses, and rewrites other requests for their backend.
 
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -18,7 +18,7 @@ use super::basic_auth;
 use super::body::RequestBody;
 use super::client::Client;
 use super::forward::{self, Failure, TOO_LARGE};
-use super::forward_auth::{Question, Verdict};
+use super::forward_auth::{AuthRequest, Verdict};
 use super::guard::Guard;
 use super::headers::{self, Origin};
 use super::record::{Record, ResponseBody};
@@ -43,9 +43,9 @@ enum Action {
 struct Checks {
     guard: Arc<Guard>,
     origin: Origin,
-    /// For basic authentication, whose password goes no further.
+    /// The basic authentication header, which is not forwarded.
     authorization: Option<HeaderValue>,
-    question: Option<Question>,
+    auth_request: Option<AuthRequest>,
 }
 
 pub(super) fn handle(
@@ -54,7 +54,7 @@ pub(super) fn handle(
     client: &Arc<Client>,
     mut request: Request<Incoming>,
 ) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> + use<> {
-    let origin = Origin::of(table, client, request.headers());
+    let origin = Origin::resolve(table, client, request.headers());
     let mut record =
         Record::new(client, origin.ip, table.access_log.then(|| Entry::new(log, origin.ip, &request)));
     let mut guard = None;
@@ -69,7 +69,7 @@ pub(super) fn handle(
                 Box::pin(authenticate(&route, *checks, request, &mut record)).await
             }
             Ok(Action::Redirect(location)) => Ok(redirect(StatusCode::PERMANENT_REDIRECT, location)),
-            Ok(Action::Challenge(answer)) => Ok(text(StatusCode::OK, answer)),
+            Ok(Action::Challenge(key_authorization)) => Ok(text(StatusCode::OK, key_authorization)),
             Err(failure) => Err(failure),
         };
         let mut response = response.unwrap_or_else(|Failure(status, reason)| {
@@ -107,12 +107,12 @@ async fn authenticate(
     if !checks.guard.users.is_empty() {
         basic_auth::check(&checks.guard.users, checks.authorization, checks.origin.ip).await?;
     }
-    let cookies = match checks.question {
+    let cookies = match checks.auth_request {
         None => Vec::new(),
-        Some(question) => match question.ask(request.headers_mut(), record).await? {
+        Some(auth_request) => match auth_request.send(request.headers_mut(), record).await? {
             Verdict::Approved(cookies) => cookies,
             Verdict::SignIn(location) => return Ok(redirect(StatusCode::FOUND, location)),
-            Verdict::Refused(response) => return Ok(response.map(Either::Left)),
+            Verdict::Denied(response) => return Ok(response.map(Either::Left)),
         },
     };
     let mut response = send(route, request, record).await?;
@@ -135,7 +135,7 @@ fn text(status: StatusCode, body: String) -> Reply {
     response
 }
 
-/// `guard` is set to the rules that apply, also if the request fails.
+/// Sets `guard` to the applicable rules, even if the request fails.
 fn decide(
     table: &Table,
     origin: Origin,
@@ -174,7 +174,7 @@ fn decide(
         }
     }
     if route.domain.https && !origin.secure {
-        // A client that used the default HTTP port came through a port mapping if ours are others.
+        // If the client used the default HTTP port and ours differ, it came through a port mapping.
         let explicit = table.https_port != 443 && host.as_bytes().contains(&b':');
         let port = if explicit { format!(":{}", table.https_port) } else { String::new() };
         return redirect(&format!("https://{name}{port}"));
@@ -191,10 +191,14 @@ fn decide(
         Some(guard) => {
             let basic = !guard.users.is_empty();
             let authorization = basic.then(|| request.headers_mut().remove(AUTHORIZATION)).flatten();
-            let question =
-                guard.forward_auth.as_ref().map(|it| Question::new(table, it, origin, &host, request));
-            let checks =
-                Checks { guard: guard.clone(), origin, authorization, question: question.transpose()? };
+            let auth_request =
+                guard.forward_auth.as_ref().map(|it| AuthRequest::new(table, it, origin, &host, request));
+            let checks = Checks {
+                guard: guard.clone(),
+                origin,
+                authorization,
+                auth_request: auth_request.transpose()?,
+            };
             Action::Authenticate(route.clone(), Box::new(checks))
         }
     };

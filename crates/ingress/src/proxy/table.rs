@@ -1,4 +1,5 @@
-//! The routing table. A new table inherits the pools, health, counters, parsed keys and known passwords of the previous one.
+//! The routing table. A new table inherits the pools, health, counters, parsed keys and verified passwords of the
+//! previous one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -17,7 +18,7 @@ use ipnet::IpNet;
 use rustls::sign::CertifiedKey;
 
 use super::backend::Backend;
-use super::basic_auth::{Turn, Verifier};
+use super::basic_auth::{HashLock, Verifier};
 use super::canary::Stage;
 use super::guard::Guards;
 use super::record::Counters;
@@ -32,7 +33,7 @@ pub(super) struct Table {
     keys: HashMap<CertificateId, Arc<CertifiedKey>>,
     trusted: Vec<IpNet>,
     verifiers: Vec<Arc<Verifier>>,
-    turn: Turn,
+    hash_lock: HashLock,
     pub(super) rejected: Vec<(CertificateId, String)>,
     pub(super) backends: HashMap<Upstream, Arc<Backend>>,
     pub(super) counters: BTreeMap<ServiceId, Counters>,
@@ -48,10 +49,10 @@ pub(super) struct Route {
     pub(super) counters: Counters,
     pub(super) guards: Guards,
     pub(super) stage: Option<Arc<Stage>>,
-    /// Those of a canary release come last, from `first_canary`.
+    /// Canary backends come last, starting at `first_canary`.
     backends: Vec<Arc<Backend>>,
     first_canary: usize,
-    /// The turn among the old release's backends, and among the canary's.
+    /// Round-robin positions for the baseline and the canary backends.
     next: [AtomicUsize; 2],
 }
 
@@ -63,7 +64,7 @@ impl Table {
             thumbprint: ingress.acme_thumbprint.clone(),
             https_port: ingress.https_port,
             access_log: ingress.access_log,
-            turn: old.turn.clone(),
+            hash_lock: old.hash_lock.clone(),
             ..Self::default()
         };
         ingress.routes.iter().for_each(|route| table.add_route(route, old, workers));
@@ -106,7 +107,7 @@ impl Table {
     fn verifier(&mut self, hash: &Secret, old: &Self) -> Arc<Verifier> {
         let find = |table: &Self| table.verifiers.iter().find(|it| it.is_for(hash)).cloned();
         find(self).unwrap_or_else(|| {
-            let verifier = find(old).unwrap_or_else(|| Verifier::new(hash, &self.turn));
+            let verifier = find(old).unwrap_or_else(|| Verifier::new(hash, &self.hash_lock));
             self.verifiers.push(verifier.clone());
             verifier
         })
@@ -183,8 +184,8 @@ impl Route {
         Some(())
     }
 
-    /// The next backend in turn that is not in `failed`, of the request's release and else of the other one. An ejected
-    /// one is chosen only when no other is left.
+    /// Picks the next backend round-robin that is not in `failed`, preferring the request's release. An ejected backend
+    /// is chosen only as a last resort.
     pub(super) fn pick(&self, failed: &[usize], canary: bool) -> Option<(usize, &Arc<Backend>)> {
         let (old, new) = (0..self.first_canary, self.first_canary..self.backends.len());
         let (own, other) = if canary { (new, old) } else { (old, new) };

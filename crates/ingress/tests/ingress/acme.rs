@@ -17,14 +17,17 @@ const NAME: &str = "127.0.0.1";
 /// Serves these responses over TLS, one per connection, with `URL` replaced by its own. Returns that URL, its
 /// certificate, and a task that yields the requests.
 fn https(responses: Vec<(u16, String)>) -> (String, String, tokio::task::JoinHandle<Vec<String>>) {
-    let ((listener, ca), own) = (scripted(), self_signed("crt_ca", NAME));
-    let chain = vec![CertificateDer::from_pem_slice(own.chain_pem.as_bytes()).unwrap()];
+    let ((listener, ca), certificate) = (scripted(), self_signed("crt_ca", NAME));
+    let chain = vec![CertificateDer::from_pem_slice(certificate.chain_pem.as_bytes()).unwrap()];
     let config =
         rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
-            .with_single_cert(chain, PrivateKeyDer::from_pem_slice(own.key_pem.expose().as_bytes()).unwrap());
+            .with_single_cert(
+                chain,
+                PrivateKeyDer::from_pem_slice(certificate.key_pem.expose().as_bytes()).unwrap(),
+            );
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
     let url = format!("https://{NAME}:{}/", ca.port);
     let own_url = url.clone();
@@ -43,7 +46,7 @@ fn https(responses: Vec<(u16, String)>) -> (String, String, tokio::task::JoinHan
         }
         requests
     });
-    (url, own.chain_pem, requests)
+    (url, certificate.chain_pem, requests)
 }
 
 const DIRECTORY: &str =
@@ -73,15 +76,17 @@ async fn a_name_that_points_elsewhere_fails_before_the_ca_is_contacted() {
     let (acme, order) = rate_limited(echo("stranger").port);
     let failure = obtain(&acme, &order).await.unwrap_err();
     assert_eq!(failure.code, CertFailure::DnsMismatch);
-    has(&failure.message, "DNS points to another address");
-    has(&failure.message, "192.0.2.7");
+    assert_contains(&failure.message, "DNS points to another address");
+    assert_contains(&failure.message, "192.0.2.7");
 }
 
 #[tokio::test]
 async fn a_rate_limit_is_reported_with_its_retry_after() {
-    let mut it = Fixture::start(vec![route(secure(NAME), &[])]).await;
-    let (acme, order) = rate_limited(it.http.port());
-    it.change(|config| config.ingress.acme_thumbprint = thumbprint(&acme.account_key_pem).unwrap()).await;
+    let mut fixture = Fixture::start(vec![route(secure(NAME), &[])]).await;
+    let (acme, order) = rate_limited(fixture.http.port());
+    fixture
+        .change(|config| config.ingress.acme_thumbprint = thumbprint(&acme.account_key_pem).unwrap())
+        .await;
     let failure = obtain(&acme, &order).await.unwrap_err();
     assert_eq!((failure.code, failure.retry_after_ms), (CertFailure::RateLimited, 7_200_000), "{failure:?}");
 }
@@ -104,7 +109,7 @@ fn redirecting(location: String) -> u16 {
 }
 
 #[tokio::test]
-async fn the_check_follows_a_redirect_to_https_with_any_certificate_and_then_asks_the_ca() {
+async fn precheck_follows_redirect_to_https_with_any_certificate() {
     let (mut acme, order) = rate_limited(0);
     let (origin, ..) = https(vec![(200, format!("crt_1.{}", thumbprint(&acme.account_key_pem).unwrap()))]);
     acme.check_port = Some(redirecting(origin));
@@ -112,14 +117,17 @@ async fn the_check_follows_a_redirect_to_https_with_any_certificate_and_then_ask
 }
 
 #[tokio::test]
-async fn a_redirect_that_the_ca_would_not_follow_is_named() {
-    let named = async |location: &str, reason| {
+async fn redirect_that_the_ca_would_not_follow_is_reported() {
+    let assert_reported = async |location: &str, reason| {
         let (acme, order) = rate_limited(redirecting(location.to_owned()));
         let failure = obtain(&acme, &order).await.unwrap_err();
-        has(&failure.message, "redirects the challenge");
-        has(&failure.message, reason);
+        assert_contains(&failure.message, "redirects the challenge");
+        assert_contains(&failure.message, reason);
     };
-    tokio::join!(named("/again", "too many redirects"), named("ftp://127.0.0.1/", "only to host names"));
+    tokio::join!(
+        assert_reported("/again", "too many redirects"),
+        assert_reported("ftp://127.0.0.1/", "only to host names")
+    );
 }
 
 #[tokio::test]
@@ -129,11 +137,11 @@ async fn the_renewal_window_is_fetched_by_the_certificates_identifier() {
     let window = renewal::window(&url, &ca, "a.b").await.unwrap().unwrap();
     assert_eq!((window.start, window.end, window.retry_after.as_secs()), (60, 120, 7200));
     assert_eq!(renewal::window(&url, &ca, "a.b").await.unwrap(), None);
-    has(&requests.await.unwrap()[1], "GET /ari/a.b ");
+    assert_contains(&requests.await.unwrap()[1], "GET /ari/a.b ");
 }
 
 #[tokio::test]
-async fn a_renewal_names_the_old_certificate_unless_the_ca_objects() {
+async fn renewal_names_old_certificate_unless_the_ca_rejects_it() {
     let nonce = || (200, String::new());
     let opening = [(200, DIRECTORY.into()), nonce(), (200, "{}".into())];
     let orders = [nonce(), problem(409, "alreadyReplaced"), nonce(), problem(429, "rateLimited")];

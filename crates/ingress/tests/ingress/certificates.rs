@@ -23,23 +23,23 @@ fn bad_certificates_are_rejected_with_the_reason() {
         (chain, key, valid.not_after, "expired"),
         (chain, key, 0, "not valid before"),
     ] {
-        has(&validate(chain, key, now).unwrap_err(), reason);
+        assert_contains(&validate(chain, key, now).unwrap_err(), reason);
     }
 }
 
 #[tokio::test]
 async fn certificates_are_chosen_by_name_and_a_broken_one_displaces_nothing() {
     let (exact, wildcard) = (self_signed("crt_1", "a.shop.test"), self_signed("crt_2", "*.shop.test"));
-    let mut it = Fixture::start(Vec::new()).await;
-    assert!(tls(it.https, "a.shop.test", &exact.chain_pem).await.is_err());
-    it.change(|config| config.certificates = vec![wildcard.clone(), exact.clone()]).await;
-    tls(it.https, "a.shop.test", &exact.chain_pem).await.unwrap();
-    tls(it.https, "b.shop.test", &wildcard.chain_pem).await.unwrap();
+    let mut fixture = Fixture::start(Vec::new()).await;
+    assert!(tls(fixture.https, "a.shop.test", &exact.chain_pem).await.is_err());
+    fixture.change(|config| config.certificates = vec![wildcard.clone(), exact.clone()]).await;
+    tls(fixture.https, "a.shop.test", &exact.chain_pem).await.unwrap();
+    tls(fixture.https, "b.shop.test", &wildcard.chain_pem).await.unwrap();
     let (renewed, mut broken) = (self_signed("crt_3", "a.shop.test"), self_signed("crt_4", "a.shop.test"));
     broken.key_pem = exact.key_pem;
     for next in [renewed.clone(), broken] {
-        it.change(|config| config.certificates = vec![next]).await;
-        tls(it.https, "a.shop.test", &renewed.chain_pem).await.unwrap();
+        fixture.change(|config| config.certificates = vec![next]).await;
+        tls(fixture.https, "a.shop.test", &renewed.chain_pem).await.unwrap();
     }
-    has(&it.proxy.rejected_certificates()[0].1, "does not match");
+    assert_contains(&fixture.proxy.rejected_certificates()[0].1, "does not match");
 }

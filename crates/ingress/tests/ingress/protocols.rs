@@ -14,17 +14,17 @@ use crate::support::*;
 
 #[tokio::test]
 async fn http2_clients_reach_http1_backends() {
-    let mut it = Fixture::start(vec![route(secure("a.test"), &[&echo("web")])]).await;
-    it.change(|config| config.certificates.push(self_signed("crt_1", "a.test"))).await;
-    let stream = tls(it.https, "a.test", &it.config.certificates[0].chain_pem).await.unwrap();
+    let mut fixture = Fixture::start(vec![route(secure("a.test"), &[&echo("web")])]).await;
+    fixture.change(|config| config.certificates.push(self_signed("crt_1", "a.test"))).await;
+    let stream = tls(fixture.https, "a.test", &fixture.config.certificates[0].chain_pem).await.unwrap();
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     let (mut sender, connection) = handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let request = Request::post("https://a.test/x").header("cookie", "a=1").header("cookie", "b=2");
     let response = sender.send_request(request.body(Full::<Bytes>::from("payload")).unwrap()).await.unwrap();
-    let seen = response.collect().await.unwrap().to_bytes();
+    let received = response.collect().await.unwrap().to_bytes();
     for part in ["<web POST /x>", r#""host": "a.test""#, "a=1; b=2", r#"proto": "https""#, "payload"] {
-        has(str::from_utf8(&seen).unwrap(), part);
+        assert_contains(str::from_utf8(&received).unwrap(), part);
     }
     let head = Request::head("https://unknown.test/").body(Full::default()).unwrap();
     let response = sender.send_request(head).await.unwrap();
@@ -34,10 +34,11 @@ async fn http2_clients_reach_http1_backends() {
 
 #[tokio::test]
 async fn h2c_backends_stream_both_ways_with_trailers() {
-    let it = Fixture::start(vec![route(Domain { h2c: true, ..plain("a.test", "") }, &[&echo("rpc")])]).await;
-    has(&it.get("a.test", "/", "TE: trailers\r\n").await, r#""te": "trailers""#);
+    let fixture =
+        Fixture::start(vec![route(Domain { h2c: true, ..plain("a.test", "") }, &[&echo("rpc")])]).await;
+    assert_contains(&fixture.get("a.test", "/", "TE: trailers\r\n").await, r#""te": "trailers""#);
     let (mut sender, connection) =
-        handshake(TokioExecutor::new(), TokioIo::new(it.open("").await)).await.unwrap();
+        handshake(TokioExecutor::new(), TokioIo::new(fixture.open("").await)).await.unwrap();
     tokio::spawn(connection);
     let (frames, mut queue) = tokio::sync::mpsc::unbounded_channel::<Result<Frame<Bytes>, Infallible>>();
     let body = StreamBody::new(futures_util::stream::poll_fn(move |cx| queue.poll_recv(cx)));
@@ -54,9 +55,9 @@ async fn h2c_backends_stream_both_ways_with_trailers() {
 
 #[tokio::test]
 async fn http1_bodies_stream_both_ways() {
-    let it = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
+    let fixture = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
     let mut client =
-        it.open("POST /stream HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n").await;
+        fixture.open("POST /stream HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n").await;
     for chunk in ["3\r\none\r\n", "3\r\ntwo\r\n", "0\r\n\r\n"] {
         send(&mut client, chunk).await;
         read_until(&mut client, chunk).await;
@@ -65,25 +66,27 @@ async fn http1_bodies_stream_both_ways() {
 
 #[tokio::test]
 async fn a_request_with_two_framings_is_forwarded_with_one() {
-    let it = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
-    let seen = it
+    let fixture = Fixture::start(vec![route(plain("a.test", ""), &[&echo("web")])]).await;
+    let received = fixture
         .get("a.test", "/", "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n")
         .await;
-    assert!(seen.ends_with(r#"b"abc""#) && !seen.contains(r#""content-length""#), "{seen}");
+    assert!(received.ends_with(r#"b"abc""#) && !received.contains(r#""content-length""#), "{received}");
 }
 
 #[tokio::test]
 async fn websockets_are_tunnelled_and_outlive_their_route() {
     let (listener, upstream) = scripted();
-    let mut it = Fixture::start(vec![route(plain("a.test", ""), &[&upstream])]).await;
+    let mut fixture = Fixture::start(vec![route(plain("a.test", ""), &[&upstream])]).await;
     let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
-    let mut client = it.open(&format!("GET / HTTP/1.1\r\nHost: a.test\r\n{upgrade}")).await;
+    let mut client = fixture.open(&format!("GET / HTTP/1.1\r\nHost: a.test\r\n{upgrade}")).await;
     let mut backend = accept(&listener).await;
     send(&mut backend, &format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}hello")).await;
-    has(&read_until(&mut client, "hello").await, "upgrade: websocket");
-    it.change(|config| config.ingress.routes = vec![route(plain("a.test", ""), &[&echo("web")])]).await;
+    assert_contains(&read_until(&mut client, "hello").await, "upgrade: websocket");
+    fixture.change(|config| config.ingress.routes = vec![route(plain("a.test", ""), &[&echo("web")])]).await;
     send(&mut client, "bye").await;
     drop(client);
     assert_eq!(read_all(backend).await, "bye");
-    assert!(!it.get("a.test", "/", "Connection: close, upgrade\r\nUpgrade: h2c\r\n").await.contains("h2c"));
+    assert!(
+        !fixture.get("a.test", "/", "Connection: close, upgrade\r\nUpgrade: h2c\r\n").await.contains("h2c")
+    );
 }

@@ -1,4 +1,4 @@
-//! Access rules: what each admits, and that no spelling of a request gets around one.
+//! Access rules: what each one allows, and that no encoding of a request bypasses it.
 
 use base64::Engine as _;
 use host_proto::desired::{AccessRules, Domain, ForwardAuth, HttpRoute, Upstream};
@@ -6,14 +6,14 @@ use serde_json::json;
 
 use crate::support::*;
 
-const ELSEWHERE: &str = "192.0.2.0/24";
+const OTHER_NETWORK: &str = "192.0.2.0/24";
 
-fn at(path: &str) -> AccessRules {
+fn rules_at(path: &str) -> AccessRules {
     AccessRules { path: path.to_owned(), ..AccessRules::default() }
 }
 
 fn allow(path: &str, range: &str) -> AccessRules {
-    AccessRules { allow: vec![range.to_owned()], ..at(path) }
+    AccessRules { allow: vec![range.to_owned()], ..rules_at(path) }
 }
 
 fn guarded(domain: Domain, upstream: &Upstream, rules: &[AccessRules]) -> HttpRoute {
@@ -29,14 +29,18 @@ fn basic(credentials: &str) -> String {
 }
 
 #[tokio::test]
-async fn no_spelling_of_a_path_reaches_a_protected_prefix() {
+async fn no_path_encoding_bypasses_a_protected_prefix() {
     let web = echo("web");
-    let it = Fixture::start(vec![
-        guarded(plain("a.test", ""), &web, &[allow("/admin", ELSEWHERE), allow("/x/Secret", ELSEWHERE)]),
-        guarded(plain("b.test", ""), &web, &[allow("", ELSEWHERE), at("/public")]),
+    let fixture = Fixture::start(vec![
+        guarded(
+            plain("a.test", ""),
+            &web,
+            &[allow("/admin", OTHER_NETWORK), allow("/x/Secret", OTHER_NETWORK)],
+        ),
+        guarded(plain("b.test", ""), &web, &[allow("", OTHER_NETWORK), rules_at("/public")]),
     ])
     .await;
-    let refused =
+    let forbidden =
         r"/admin /admin/ /admin?x /admin/x /admin#x http://a.test/admin /x/Secret /admin//x /admin/%61";
     let ambiguous = r"//admin /./admin /ADMIN /%61dmin /%2561dmin /%25252561dmin /admin%2fx /%2fadmin /admin\x /\admin
         /%5cadmin /admin;x /;x/admin /.;x/admin /;%2fy/admin /;x\y/admin /x;a%2fb/Secret /admin. /admin%20 /%20admin
@@ -49,7 +53,7 @@ async fn no_spelling_of_a_path_reaches_a_protected_prefix() {
     let escaping =
         "/public/../x /public/%2e%2e/x /public/..;/x /public/..%5cx /PUBLIC /%70ublic /public;x /x/../public";
     for (host, paths, expected) in [
-        ("a.test", refused, "403"),
+        ("a.test", forbidden, "403"),
         ("a.test", ambiguous, "400"),
         ("a.test", open, "200"),
         ("b.test", "/ /publicity /x/public /?/public", "403"),
@@ -57,17 +61,17 @@ async fn no_spelling_of_a_path_reaches_a_protected_prefix() {
         ("b.test", escaping, "400"),
     ] {
         for path in paths.split_whitespace() {
-            assert_eq!(status(&it.get(host, path, "").await), expected, "{host} {path}");
+            assert_eq!(status(&fixture.get(host, path, "").await), expected, "{host} {path}");
         }
     }
-    let seen = it.get("a.test", "/", "X-Original-URL: /admin\r\nX_Rewrite.URL: /admin\r\n").await;
-    assert!(seen.contains("<web GET />") && !seen.contains("admin"), "{seen}");
+    let received = fixture.get("a.test", "/", "X-Original-URL: /admin\r\nX_Rewrite.URL: /admin\r\n").await;
+    assert!(received.contains("<web GET />") && !received.contains("admin"), "{received}");
 }
 
 #[tokio::test]
-async fn no_spelling_of_a_host_or_header_passes_an_ip_list() {
-    let (web, closed) = (echo("web"), [allow("", ELSEWHERE)]);
-    let it = Fixture::start(vec![
+async fn no_host_or_header_variant_bypasses_an_ip_allowlist() {
+    let (web, closed) = (echo("web"), [allow("", OTHER_NETWORK)]);
+    let fixture = Fixture::start(vec![
         guarded(plain("a.test", ""), &web, &closed),
         guarded(plain("*.b.test", ""), &web, &closed),
         guarded(plain("broken.test", ""), &web, &[allow("", "office")]),
@@ -95,20 +99,22 @@ async fn no_spelling_of_a_host_or_header_passes_an_ip_list() {
         ("a.test", "/", "Connection: upgrade\r\nUpgrade: websocket\r\n", "403"),
         ("a.test", "/.well-known/acme-challenge/t", "", "403"),
     ] {
-        assert_eq!(status(&it.get(host, path, headers).await), expected, "{host} {path} {headers}");
+        assert_eq!(status(&fixture.get(host, path, headers).await), expected, "{host} {path} {headers}");
     }
-    let seen = it.get("a.test", "http://near.test/", "X-Forwarded-Host: a.test\r\n").await;
-    assert!(seen.contains("<web") && !seen.contains("a.test"), "{seen}");
+    let received = fixture.get("a.test", "http://near.test/", "X-Forwarded-Host: a.test\r\n").await;
+    assert!(received.contains("<web") && !received.contains("a.test"), "{received}");
     let proxied = "PROXY TCP4 192.0.2.1 127.0.0.1 1 80\r\nGET / HTTP/1.1\r\nHost: a.test\r\n\r\n";
-    assert_eq!(status(&read_all(it.open(proxied).await).await), "400");
+    assert_eq!(status(&read_all(fixture.open(proxied).await).await), "400");
 }
 
 #[tokio::test]
-async fn behind_a_trusted_proxy_the_list_applies_to_the_client_that_it_names() {
-    let rules =
-        AccessRules { allow: vec![ELSEWHERE.into(), "2001:db8::/32".into(), "127.0.0.0/8".into()], ..at("") };
-    let mut it = Fixture::start(vec![guarded(plain("a.test", ""), &echo("web"), &[rules])]).await;
-    it.change(|config| config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
+async fn allowlist_applies_to_forwarded_client_behind_trusted_proxy() {
+    let rules = AccessRules {
+        allow: vec![OTHER_NETWORK.into(), "2001:db8::/32".into(), "127.0.0.0/8".into()],
+        ..rules_at("")
+    };
+    let mut fixture = Fixture::start(vec![guarded(plain("a.test", ""), &echo("web"), &[rules])]).await;
+    fixture.change(|config| config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()]).await;
     for (chain, expected) in [
         ("192.0.2.1", "200"),
         ("::ffff:192.0.2.1", "200"),
@@ -121,7 +127,7 @@ async fn behind_a_trusted_proxy_the_list_applies_to_the_client_that_it_names() {
         ("192.0.2.1, unknown", "403"),
     ] {
         assert_eq!(
-            status(&it.get("a.test", "/", &format!("X-Forwarded-For: {chain}\r\n")).await),
+            status(&fixture.get("a.test", "/", &format!("X-Forwarded-For: {chain}\r\n")).await),
             expected,
             "{chain}"
         );
@@ -131,29 +137,30 @@ async fn behind_a_trusted_proxy_the_list_applies_to_the_client_that_it_names() {
 #[tokio::test]
 async fn basic_auth_admits_only_its_users_and_limits_guessing() {
     let user = |password| [("ann".to_owned(), ingress::password::hash(password).unwrap())].into();
-    let rules = [AccessRules { users: user("open: sesame"), ..at("") }];
+    let rules = [AccessRules { users: user("open: sesame"), ..rules_at("") }];
     let (web, right) = (echo("web"), basic("ann:open: sesame"));
-    let mut it = Fixture::start(vec![
+    let mut fixture = Fixture::start(vec![
         guarded(plain("a.test", ""), &web, &rules),
         guarded(secure("s.test"), &web, &rules),
     ])
     .await;
-    has(&it.get("a.test", "/", "").await, "www-authenticate: Basic realm=");
-    assert_eq!(status(&it.get("s.test", "/", "").await), "308", "no prompt before HTTPS");
-    let seen = it.get("a.test", "/", &right).await;
-    assert!(seen.contains("<web GET />") && !seen.contains("authorization"), "{seen}");
+    assert_contains(&fixture.get("a.test", "/", "").await, "www-authenticate: Basic realm=");
+    assert_eq!(status(&fixture.get("s.test", "/", "").await), "308", "no prompt before HTTPS");
+    let received = fixture.get("a.test", "/", &right).await;
+    assert!(received.contains("<web GET />") && !received.contains("authorization"), "{received}");
     for wrong in [basic("ann:"), basic("ann"), basic("bob:open: sesame"), right.replace("Basic", "Bearer")] {
-        assert_eq!(status(&it.get("a.test", "/", &wrong).await), "401", "{wrong}");
+        assert_eq!(status(&fixture.get("a.test", "/", &wrong).await), "401", "{wrong}");
     }
 
-    it.change(|config| {
-        config.ingress.routes[0].rules[0].users = user("another one");
-        config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()];
-    })
-    .await;
-    assert_eq!(status(&it.get("a.test", "/", &right).await), "401", "the old password");
+    fixture
+        .change(|config| {
+            config.ingress.routes[0].rules[0].users = user("another one");
+            config.ingress.trusted_proxies = vec!["127.0.0.0/8".to_owned()];
+        })
+        .await;
+    assert_eq!(status(&fixture.get("a.test", "/", &right).await), "401", "the old password");
     let from = async |ip: &str, credentials| {
-        status(&it.get("a.test", "/", &format!("X-Forwarded-For: {ip}\r\n{}", basic(credentials))).await)
+        status(&fixture.get("a.test", "/", &format!("X-Forwarded-For: {ip}\r\n{}", basic(credentials))).await)
             .to_owned()
     };
     assert_eq!(from("192.0.2.1", "ann:another one").await, "200");
@@ -173,35 +180,35 @@ fn forward_auth(name: &str) -> AccessRules {
         copy_headers: vec!["remote-user".to_owned(), "remote-groups".to_owned()],
         sign_in: Some("https://auth.test/start".to_owned()),
     };
-    AccessRules { forward_auth: Some(auth), ..at("") }
+    AccessRules { forward_auth: Some(auth), ..rules_at("") }
 }
 
 #[tokio::test]
-async fn forward_auth_decides_and_only_its_headers_name_the_user() {
+async fn forward_auth_decides_access_and_identity_headers_cannot_be_forged() {
     let ((listener, auth), web) = (scripted(), echo("web"));
-    let it = Fixture::start(vec![
-        guarded(plain("a.test", ""), &web, &[forward_auth("auth.test"), at("/public")]),
+    let fixture = Fixture::start(vec![
+        guarded(plain("a.test", ""), &web, &[forward_auth("auth.test"), rules_at("/public")]),
         route(plain("auth.test", ""), &[&auth]),
     ])
     .await;
     let forged =
         "Remote-User: forged\r\nRemote_User: forged\r\nRemote-Groups: forged\r\nX-Forwarded-Uri: /forged\r\n";
-    let ask = async |headers: &str, answer: &str| {
+    let exchange = async |headers: &str, auth_response: &str| {
         let service = async {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let question = read_until(&mut stream, "\r\n\r\n").await;
+            let auth_request = read_until(&mut stream, "\r\n\r\n").await;
             send(
                 &mut stream,
-                &format!("HTTP/1.1 {answer}\r\nConnection: close\r\nContent-Length: 2\r\n\r\nno"),
+                &format!("HTTP/1.1 {auth_response}\r\nConnection: close\r\nContent-Length: 2\r\n\r\nno"),
             )
             .await;
-            question
+            auth_request
         };
-        tokio::join!(service, it.get("a.test", "/x?y", headers))
+        tokio::join!(service, fixture.get("a.test", "/x?y", headers))
     };
     let headers = format!("{forged}Cookie: s=1\r\nConnection: remote-user\r\n");
-    let (question, seen) =
-        ask(&headers, "202 X\r\nRemote-User: ann\r\nOther: hidden\r\nSet-Cookie: s=2").await;
+    let (auth_request, received) =
+        exchange(&headers, "202 X\r\nRemote-User: ann\r\nOther: hidden\r\nSet-Cookie: s=2").await;
     for part in [
         "GET /check?group=ops ",
         "host: auth.test",
@@ -210,14 +217,18 @@ async fn forward_auth_decides_and_only_its_headers_name_the_user() {
         "-method: GET",
         "cookie: s=1",
     ] {
-        has(&question, part);
+        assert_contains(&auth_request, part);
     }
-    has(&seen, r#""remote-user": "ann""#);
-    has(&seen, "set-cookie: s=2");
-    let public = it.get("a.test", "/public", forged).await;
-    has(&public, "<web GET /public>");
-    assert!(![question, seen, public].iter().any(|it| it.contains("forged") || it.contains("hidden")));
-    for (headers, answer, expected) in [
+    assert_contains(&received, r#""remote-user": "ann""#);
+    assert_contains(&received, "set-cookie: s=2");
+    let public = fixture.get("a.test", "/public", forged).await;
+    assert_contains(&public, "<web GET /public>");
+    assert!(
+        ![auth_request, received, public]
+            .iter()
+            .any(|fixture| fixture.contains("forged") || fixture.contains("hidden"))
+    );
+    for (headers, auth_response, expected) in [
         ("", "401 X", "401 X"),
         (
             "Accept: text/html\r\n",
@@ -227,18 +238,18 @@ async fn forward_auth_decides_and_only_its_headers_name_the_user() {
         ("", "302 X\r\nLocation: /login", "location: /login"),
         ("", "500 X", "500 X"),
     ] {
-        let (_, seen) = ask(headers, answer).await;
-        has(&seen, expected);
-        assert!(!seen.contains("<web"), "{seen}");
+        let (_, received) = exchange(headers, auth_response).await;
+        assert_contains(&received, expected);
+        assert!(!received.contains("<web"), "{received}");
     }
 }
 
 #[tokio::test]
-async fn forward_auth_that_cannot_be_asked_admits_nobody() {
+async fn unreachable_forward_auth_denies_all_requests() {
     let ((_port, dead), web) = (refusing(), echo("web"));
     let mut routes = vec![
         route(plain("dead.test", ""), &[&dead]),
-        guarded(plain("closed.test", ""), &web, &[allow("", ELSEWHERE)]),
+        guarded(plain("closed.test", ""), &web, &[allow("", OTHER_NETWORK)]),
         guarded(plain("circle.test", ""), &web, &[forward_auth("circle.test")]),
     ];
     let cases =
@@ -246,9 +257,9 @@ async fn forward_auth_that_cannot_be_asked_admits_nobody() {
     routes.extend(
         cases.map(|(name, _)| guarded(plain(&format!("by-{name}"), ""), &web, &[forward_auth(name)])),
     );
-    let it = Fixture::start(routes).await;
+    let fixture = Fixture::start(routes).await;
     for (name, expected) in cases {
-        assert_eq!(status(&it.get(&format!("by-{name}"), "/", "").await), expected, "{name}");
+        assert_eq!(status(&fixture.get(&format!("by-{name}"), "/", "").await), expected, "{name}");
     }
 }
 
@@ -256,23 +267,30 @@ async fn forward_auth_that_cannot_be_asked_admits_nobody() {
 async fn redirects_keep_the_path_and_headers_are_set_on_every_response() {
     let headers =
         [("x-frame-options".to_owned(), "DENY".to_owned()), ("content-type".to_owned(), String::new())];
-    let moved = AccessRules { redirect: Some("https://a.test".to_owned()), ..at("") };
-    let mut it = Fixture::start(vec![
+    let moved = AccessRules { redirect: Some("https://a.test".to_owned()), ..rules_at("") };
+    let mut fixture = Fixture::start(vec![
         guarded(secure("www.a.test"), &echo("web"), &[moved]),
-        guarded(plain("a.test", ""), &echo("web"), &[AccessRules { headers: headers.into(), ..at("") }]),
+        guarded(
+            plain("a.test", ""),
+            &echo("web"),
+            &[AccessRules { headers: headers.into(), ..rules_at("") }],
+        ),
     ])
     .await;
-    has(&it.get("www.a.test", "//b.test/x?y", "").await, "location: https://a.test//b.test/x?y\r\n");
-    has(&it.get("www.a.test", "/.well-known/acme-challenge/t", "").await, "\r\n\r\nt.");
-    has(&it.get("a.test", "/", "").await, "x-frame-options: DENY");
-    it.change(|config| config.ingress.routes[1].upstreams.clear()).await;
-    let failed = it.get("a.test", "/", "").await;
+    assert_contains(
+        &fixture.get("www.a.test", "//b.test/x?y", "").await,
+        "location: https://a.test//b.test/x?y\r\n",
+    );
+    assert_contains(&fixture.get("www.a.test", "/.well-known/acme-challenge/t", "").await, "\r\n\r\nt.");
+    assert_contains(&fixture.get("a.test", "/", "").await, "x-frame-options: DENY");
+    fixture.change(|config| config.ingress.routes[1].upstreams.clear()).await;
+    let failed = fixture.get("a.test", "/", "").await;
     assert!(failed.contains("x-frame-options: DENY") && !failed.contains("content-type"), "{failed}");
 }
 
 #[tokio::test]
-async fn a_reader_that_knows_no_rules_does_not_serve_the_route() {
-    let route = guarded(plain("a.test", ""), &echo("web"), &[allow("/admin", ELSEWHERE)]);
+async fn older_proxy_without_rule_support_does_not_serve_the_route() {
+    let route = guarded(plain("a.test", ""), &echo("web"), &[allow("/admin", OTHER_NETWORK)]);
     let mut sent = json!(route);
     assert_eq!(serde_json::from_value::<HttpRoute>(sent.clone()).unwrap(), route);
     sent.as_object_mut()
@@ -282,8 +300,8 @@ async fn a_reader_that_knows_no_rules_does_not_serve_the_route() {
         serde_json::from_value(sent).unwrap(),
         crate::support::route(plain("*.test", ""), &[&echo("any")]),
     ];
-    let it = Fixture::start(routes).await;
+    let fixture = Fixture::start(routes).await;
     for path in ["/admin", "/%61dmin", "/"] {
-        assert_eq!(status(&it.get("a.test", path, "").await), "503", "{path}");
+        assert_eq!(status(&fixture.get("a.test", path, "").await), "503", "{path}");
     }
 }

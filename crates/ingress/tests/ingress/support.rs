@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Fixture {
     pub(crate) proxy: Proxy,
@@ -46,7 +46,7 @@ impl Fixture {
         assert_eq!(self.proxy.apply(&self.config).await.map(Result::unwrap), [self.http, self.https]);
     }
 
-    /// A new connection on which `text` was sent.
+    /// Opens a connection and sends `text`.
     pub(crate) async fn open(&self, text: &str) -> TcpStream {
         let mut stream = TcpStream::connect(self.http).await.unwrap();
         send(&mut stream, text).await;
@@ -97,15 +97,15 @@ pub(crate) fn refusing() -> (TcpSocket, Upstream) {
     )
 }
 
-/// A backend that the test plays itself.
+/// A backend whose responses the test writes itself.
 pub(crate) fn scripted() -> (TcpListener, Upstream) {
     let (socket, upstream) = refusing();
     (socket.listen(128).unwrap(), upstream)
 }
 
-/// The next connection, after its request head.
+/// Accepts the next connection and reads its request head.
 pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
-    let (mut stream, _) = tokio::time::timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
+    let (mut stream, _) = tokio::time::timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap();
     read_until(&mut stream, "\r\n\r\n").await;
     stream
 }
@@ -113,7 +113,7 @@ pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
 /// A backend that answers with its name and the request, or on `/stream` with the request body as it arrives.
 pub(crate) fn echo(name: &'static str) -> Upstream {
     let (listener, upstream) = scripted();
-    let answer = move |request: Request<Incoming>| async move {
+    let handler = move |request: Request<Incoming>| async move {
         let (head, body) = request.into_parts();
         if head.uri.path() == "/stream" {
             return hyper::Result::Ok(Response::new(Either::Left(body)));
@@ -127,7 +127,7 @@ pub(crate) fn echo(name: &'static str) -> Upstream {
             let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
             tokio::spawn(
                 builder
-                    .serve_connection(TokioIo::new(stream), hyper::service::service_fn(answer))
+                    .serve_connection(TokioIo::new(stream), hyper::service::service_fn(handler))
                     .into_owned(),
             );
         }
@@ -142,7 +142,7 @@ pub(crate) async fn send(stream: &mut (impl AsyncWrite + Unpin), text: &str) {
 pub(crate) async fn read_until(stream: &mut (impl AsyncRead + Unpin), end: &str) -> String {
     let mut text = String::new();
     while !text.ends_with(end) {
-        text.push(tokio::time::timeout(PATIENCE, stream.read_u8()).await.expect(&text).expect(&text).into());
+        text.push(tokio::time::timeout(TIMEOUT, stream.read_u8()).await.expect(&text).expect(&text).into());
     }
     text
 }
@@ -150,27 +150,32 @@ pub(crate) async fn read_until(stream: &mut (impl AsyncRead + Unpin), end: &str)
 /// Everything until the peer closes or resets the connection.
 pub(crate) async fn read_all(mut stream: impl AsyncRead + Unpin) -> String {
     let mut bytes = Vec::new();
-    let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut bytes)).await.unwrap();
+    let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut bytes)).await.unwrap();
     String::from_utf8(bytes).unwrap()
 }
 
 pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
     let started = std::time::Instant::now();
     while !condition() {
-        assert!(started.elapsed() < PATIENCE, "timed out");
+        assert!(started.elapsed() < TIMEOUT, "timed out");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 #[track_caller]
-pub(crate) fn has(text: &str, part: &str) {
+pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in {text:?}");
 }
 
 pub(crate) fn self_signed(id: &str, name: &str) -> Certificate {
-    let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-    let key_pem = Secret::new(made.signing_key.serialize_pem());
-    Certificate { id: id.parse().unwrap(), names: vec![name.to_owned()], chain_pem: made.cert.pem(), key_pem }
+    let generated = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+    let key_pem = Secret::new(generated.signing_key.serialize_pem());
+    Certificate {
+        id: id.parse().unwrap(),
+        names: vec![name.to_owned()],
+        chain_pem: generated.cert.pem(),
+        key_pem,
+    }
 }
 
 pub(crate) async fn tls(

@@ -1,5 +1,5 @@
-//! The life of an alert. A gap in the condition ends it only after the rule's resolve time, so a crash loop is one
-//! alert. Time in which the source was not watched counts towards neither firing nor resolving.
+//! The alert state machine. A gap in the condition ends an alert only after the rule's resolve time, so a crash loop is
+//! one alert. Time during which the source was not evaluated counts towards neither firing nor resolving.
 //!
 //! ```text
 //! condition ──▶ pending ── seen after the delay ──▶ firing ── absent for the resolve time ──▶ resolved
@@ -14,13 +14,11 @@ use crate::UnixMillis;
 /// One successful evaluation of a source.
 #[derive(Debug, Clone, Copy)]
 pub struct Evaluation<'a> {
-    /// What it found.
+    /// The conditions that it found.
     pub conditions: &'a [Condition],
-    /// The settings.
     pub rules: &'a Rules,
     /// The first evaluation since this server became the leader or the source last failed.
     pub watched_since: UnixMillis,
-    /// Now.
     pub now: UnixMillis,
 }
 
@@ -36,7 +34,7 @@ pub struct Changes {
 /// Applies an evaluation to the unresolved alerts of the source's rules.
 pub fn step(open: &[Alert], evaluation: Evaluation<'_>) -> Changes {
     let Evaluation { conditions, rules, now, .. } = evaluation;
-    // A condition that is younger than the delay neither starts an alert nor keeps one up.
+    // A condition younger than the delay neither starts an alert nor keeps one open.
     let counts = |it: &&Condition| {
         rules.is_enabled(it.rule) && it.since.is_none_or(|since| now.since(since) >= rules.delay(it.rule))
     };

@@ -1,5 +1,5 @@
-//! Which messages a channel gets. It is told once that an alert fires and, only if it was, once that it resolved.
-//! Alerts of one rule that change at about the same time share a message.
+//! Decides which notifications a channel gets. It is notified once when an alert fires and, only if it was, once when
+//! the alert resolves. Alerts of one rule that change at about the same time share a message.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,16 +9,16 @@ use serde::{Deserialize, Serialize};
 use super::{Alert, Route, Rule, Rules, Silence, State};
 use crate::UnixMillis;
 
-/// The longest time that a message waits for more alerts of its rule.
+/// Maximum time that a message waits for more alerts of its rule.
 const GROUP_WAIT: Duration = Duration::from_secs(15);
 /// An alert is sent again when its count has grown by this factor, so that one lost agent does not hide an outage.
-const GROWTH: u64 = 10;
-/// The most alerts that a message lists.
+const RESEND_FACTOR: u64 = 10;
+/// Maximum number of alerts listed in a message.
 const MAX_LINES: usize = 20;
-/// The most characters in a line.
+/// Maximum line length, in characters.
 const MAX_LINE: usize = 300;
 
-/// What a channel was told about a firing alert.
+/// Record of the notification sent to a channel for a firing alert.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sent {
     /// Identifies the first message about it.
@@ -34,26 +34,23 @@ pub struct Message {
     pub rule: Option<Rule>,
     /// Whether they resolved.
     pub resolved: bool,
-    /// The same in a message and in the one that resolves all of its alerts.
+    /// Shared by a message and the one that resolves all of its alerts.
     pub thread: String,
     /// The headline.
     pub title: String,
     /// The alerts' summaries.
     pub lines: Vec<String>,
-    /// The numbers of its alerts.
+    /// The IDs of its alerts.
     pub alerts: Vec<i64>,
 }
 
 /// The state that all channels share.
 #[derive(Debug, Clone, Copy)]
-pub struct World<'a> {
-    /// The unresolved alerts, and the resolved ones that a channel still knows as firing.
+pub struct AlertSnapshot<'a> {
+    /// The unresolved alerts, and the resolved ones that a channel still considers firing.
     pub alerts: &'a [Alert],
-    /// The silences.
     pub silences: &'a [Silence],
-    /// The settings.
     pub rules: &'a Rules,
-    /// Now.
     pub now: UnixMillis,
 }
 
@@ -62,16 +59,16 @@ pub struct World<'a> {
 pub struct Receiver<'a> {
     /// Which alerts it receives.
     pub route: &'a Route,
-    /// What it was told, by alert.
+    /// The notifications sent to it, by alert ID.
     pub sent: &'a BTreeMap<i64, Sent>,
     /// Whether it tracks a thread as one incident, which may be resolved only with the last of its alerts.
     pub tracks_incidents: bool,
 }
 
 /// The messages that are due, each with the new [`Sent`] of its alerts; none for those that resolved.
-pub fn due(world: World<'_>, receiver: Receiver<'_>) -> Vec<(Message, BTreeMap<i64, Sent>)> {
-    let open = || world.alerts.iter().filter(|it| it.resolved_at.is_none());
-    // A channel that does not get a host's alert has to hear of the host's services.
+pub fn due(snapshot: AlertSnapshot<'_>, receiver: Receiver<'_>) -> Vec<(Message, BTreeMap<i64, Sent>)> {
+    let open = || snapshot.alerts.iter().filter(|it| it.resolved_at.is_none());
+    // A channel that does not receive a host's alert must still be notified about the host's services.
     let causes: BTreeMap<_, _> = open()
         .filter(|it| receiver.route.matches(&it.condition))
         .map(|it| (it.condition.key(), it))
@@ -83,18 +80,18 @@ pub fn due(world: World<'_>, receiver: Receiver<'_>) -> Vec<(Message, BTreeMap<i
             .is_some_and(|cause| causes.contains_key(&cause) || alert.clear_since.is_some());
         receiver.route.matches(condition)
             && !is_inhibited
-            && !world.silences.iter().any(|it| it.matches(condition, world.now))
+            && !snapshot.silences.iter().any(|it| it.matches(condition, snapshot.now))
     };
     let is_ongoing =
         |thread: &str| open().any(|it| receiver.sent.get(&it.id).is_some_and(|it| it.thread == thread));
     let mut groups: BTreeMap<(bool, Rule, Option<&str>), Vec<&Alert>> = BTreeMap::new();
-    for alert in world.alerts {
+    for alert in snapshot.alerts {
         let sent = receiver.sent.get(&alert.id);
         let thread = sent.filter(|_| receiver.tracks_incidents).map(|it| it.thread.as_str());
         let is_due = match alert.state() {
             State::Pending => false,
             State::Firing => {
-                sent.is_none_or(|it| alert.condition.count >= it.count.saturating_mul(GROWTH))
+                sent.is_none_or(|it| alert.condition.count >= it.count.saturating_mul(RESEND_FACTOR))
                     && is_new(alert)
             }
             State::Resolved => sent.is_some() && !thread.is_some_and(is_ongoing),
@@ -107,15 +104,15 @@ pub fn due(world: World<'_>, receiver: Receiver<'_>) -> Vec<(Message, BTreeMap<i
         }
     }
     let has_waited = |rule: Rule, group: &[&Alert]| {
-        let wait = GROUP_WAIT.min(world.rules.delay(rule) / 2);
-        group.iter().filter_map(|it| it.resolved_at.or(it.fired_at)).any(|at| world.now.since(at) >= wait)
+        let wait = GROUP_WAIT.min(snapshot.rules.delay(rule) / 2);
+        group.iter().filter_map(|it| it.resolved_at.or(it.fired_at)).any(|at| snapshot.now.since(at) >= wait)
     };
     let ready = groups.into_iter().filter(|((_, rule, _), group)| has_waited(*rule, group));
-    ready.filter_map(|(_, group)| message(world, receiver, &group)).collect()
+    ready.filter_map(|(_, group)| message(snapshot, receiver, &group)).collect()
 }
 
 fn message(
-    world: World<'_>,
+    snapshot: AlertSnapshot<'_>,
     receiver: Receiver<'_>,
     group: &[&Alert],
 ) -> Option<(Message, BTreeMap<i64, Sent>)> {
@@ -129,7 +126,7 @@ fn message(
             && receiver.route.matches(&it.condition)
             && group.iter().any(|cause| it.condition.cause_key() == Some(cause.condition.key()))
     };
-    let effects = world.alerts.iter().filter(|_| !resolved).filter(is_effect);
+    let effects = snapshot.alerts.iter().filter(|_| !resolved).filter(is_effect);
     let listed: Vec<&Alert> = group.iter().copied().chain(effects).collect();
     let prefix = if resolved { "Was: " } else { "" };
     let mut lines: Vec<_> =
@@ -144,7 +141,7 @@ fn message(
     Some((Message { rule: Some(rule), resolved, thread, title, lines, alerts }, sent))
 }
 
-/// Shortens a text and replaces what could start another line or header.
+/// Truncates text and replaces characters that could start another line or header.
 pub fn line(text: &str) -> String {
     let is_break = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
     text.chars().take(MAX_LINE).map(|c| if is_break(c) { ' ' } else { c }).collect()

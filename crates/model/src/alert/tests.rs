@@ -1,7 +1,7 @@
 //! The state machine and the notifications together, on a virtual clock with the default rules.
 
 use super::machine::{Evaluation, step};
-use super::notify::{Message, Receiver, Sent, World, due};
+use super::notify::{AlertSnapshot, Message, Receiver, Sent, due};
 use super::*;
 
 const EVERYTHING: Route = Route { min_severity: Severity::Warning, scope: None };
@@ -33,7 +33,7 @@ impl Sim {
         }
     }
 
-    /// Evaluates every ten seconds, and returns the titles of the messages meanwhile.
+    /// Evaluates every ten seconds, and returns the titles of the messages sent.
     fn run(&mut self, seconds: i64, conditions: &[Condition]) -> Vec<String> {
         let before = self.messages.len();
         for _ in 0..seconds / 10 {
@@ -49,10 +49,10 @@ impl Sim {
                     None => self.alerts.push(Alert { id, ..alert }),
                 }
             }
-            let world = World { alerts: &self.alerts, silences: &self.silences, rules, now };
+            let snapshot = AlertSnapshot { alerts: &self.alerts, silences: &self.silences, rules, now };
             let receiver =
                 Receiver { route: &self.route, sent: &self.sent, tracks_incidents: self.tracks_incidents };
-            for (message, sent) in due(world, receiver) {
+            for (message, sent) in due(snapshot, receiver) {
                 self.sent.retain(|id, _| !message.alerts.contains(id));
                 self.sent.extend(sent);
                 self.messages.push(message);
@@ -61,7 +61,7 @@ impl Sim {
         self.messages[before..].iter().map(|it| it.title.clone()).collect()
     }
 
-    fn quiet(&mut self, seconds: i64, conditions: &[Condition]) {
+    fn assert_quiet(&mut self, seconds: i64, conditions: &[Condition]) {
         assert_eq!(self.run(seconds, conditions), [""; 0]);
     }
 
@@ -108,8 +108,8 @@ fn shop() -> Option<Scope> {
 #[test]
 fn a_crash_loop_is_one_alert_and_one_crash_is_none() {
     let mut sim = Sim::new();
-    sim.quiet(10, &[service("web")]);
-    sim.quiet(3_600, &[]);
+    sim.assert_quiet(10, &[service("web")]);
+    sim.assert_quiet(3_600, &[]);
     assert_eq!(sim.alerts, []);
     let titles: Vec<_> =
         (0..50).flat_map(|_| [sim.run(10, &[service("web")]), sim.run(200, &[])].concat()).collect();
@@ -121,16 +121,16 @@ fn a_crash_loop_is_one_alert_and_one_crash_is_none() {
 #[test]
 fn downtime_and_unknown_subjects_neither_fire_nor_resolve() {
     let (mut sim, unknown) = (Sim::new(), [Condition::unknown(Rule::HostOffline, "h1")]);
-    sim.quiet(3_600, &unknown);
-    sim.quiet(20, &[host("h1")]);
+    sim.assert_quiet(3_600, &unknown);
+    sim.assert_quiet(20, &[host("h1")]);
     sim.restart_after(3_600);
-    sim.quiet(110, &[host("h1")]);
+    sim.assert_quiet(110, &[host("h1")]);
     assert_eq!(sim.run(60, &[host("h1")]).len(), 1);
-    sim.quiet(20, &[]);
+    sim.assert_quiet(20, &[]);
     sim.restart_after(3_600);
-    sim.quiet(50, &[]);
-    sim.quiet(3_600, &unknown);
-    sim.quiet(3_600, &[host("h1")]);
+    sim.assert_quiet(50, &[]);
+    sim.assert_quiet(3_600, &unknown);
+    sim.assert_quiet(3_600, &[host("h1")]);
     assert_eq!(sim.alerts.iter().map(Alert::state).collect::<Vec<_>>(), [State::Firing]);
 }
 
@@ -139,7 +139,7 @@ fn a_host_and_its_services_are_one_message() {
     let (mut sim, outage) = (Sim::new(), [host("h1"), on_host("web"), on_host("db")]);
     assert_eq!(sim.run(3_600, &outage), ["[CRITICAL] host_offline: h1"]);
     assert_eq!(sim.messages[0].lines, ["h1 is offline", "db is down", "web is down"]);
-    sim.quiet(30, &[service("web"), service("db")]);
+    sim.assert_quiet(30, &[service("web"), service("db")]);
     // Only the service that does not come back gets its own message.
     assert_eq!(
         sim.run(3_600, &[service("db")]),
@@ -154,12 +154,12 @@ fn a_host_and_its_services_are_one_message() {
 fn agents_are_one_message_until_ten_times_as_many_are_affected() {
     let mut sim = Sim::new();
     for _ in 0..100 {
-        sim.quiet(60, &[gone(3, sim.now)]);
+        sim.assert_quiet(60, &[gone(3, sim.now)]);
     }
     let since = sim.now;
-    sim.quiet(590, &[gone(500, since)]);
+    sim.assert_quiet(590, &[gone(500, since)]);
     assert_eq!(sim.run(60, &[gone(500, since)]).len(), 1);
-    sim.quiet(3_600, &[gone(4_999, since)]);
+    sim.assert_quiet(3_600, &[gone(4_999, since)]);
     assert_eq!(sim.run(3_600, &[gone(5_000, since)]).len(), 1);
 }
 
@@ -169,7 +169,7 @@ fn an_incident_resolves_with_the_last_of_its_alerts() {
     let mut sim = Sim { tracks_incidents: true, ..Sim::new() };
     assert_eq!(sim.run(600, &hosts), ["[CRITICAL] host_offline: h10 and 29 more"]);
     assert_eq!(sim.messages[0].lines[19..], ["h29 is offline", "And 10 more."]);
-    sim.quiet(600, &hosts[29..]);
+    sim.assert_quiet(600, &hosts[29..]);
     assert_eq!(sim.run(600, &[]).len(), 1);
     assert!(
         sim.messages[1].resolved && sim.messages[1].thread == sim.messages[0].thread && sim.sent.is_empty()
@@ -181,7 +181,7 @@ fn a_silence_delays_what_still_fires_and_stays_in_its_scope() {
     let silence = Silence { scope: shop(), until: UnixMillis(3_600_000), ..Silence::default() };
     let mut sim = Sim { silences: vec![silence], ..Sim::new() };
     assert_eq!(sim.run(600, &[service("web"), service("db"), host("h1")]), ["[CRITICAL] host_offline: h1"]);
-    sim.quiet(2_990, &[service("web"), host("h1")]);
+    sim.assert_quiet(2_990, &[service("web"), host("h1")]);
     assert_eq!(sim.run(600, &[service("web"), host("h1")]), ["[CRITICAL] service_down: shop/web"]);
 }
 

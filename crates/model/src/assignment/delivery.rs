@@ -1,6 +1,6 @@
 //! The telemetry gate: whether an updated agent still delivers, compared with before the update and with the agents
-//! that were not updated. It looks for delivery that has stopped, so a revision may filter or sample within limits.
-//! The agent as a whole, each signal and each exporter are judged separately.
+//! that were not updated. It detects delivery that has stopped, so a revision may filter or sample within limits. The
+//! agent as a whole, each signal and each exporter are evaluated separately.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::UnixMillis;
 
-/// The most samples that are kept per agent.
+/// Maximum number of samples kept per agent.
 pub const MAX_SAMPLES: usize = 64;
-/// The samples that a baseline is made of.
+/// Number of samples in a baseline.
 const BASELINE_SAMPLES: usize = 5;
 /// Sending less than this fraction of the earlier output per accepted item counts as stopped.
 const STOPPED_BELOW: f64 = 0.1;
@@ -48,7 +48,7 @@ pub struct Flow {
 }
 
 impl Flow {
-    /// The sum, which saturates.
+    /// Saturating addition.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -90,7 +90,7 @@ pub struct Sample {
     pub to: UnixMillis,
     /// For each of [`SIGNALS`].
     pub signals: [Flow; 4],
-    /// How its exporters fared.
+    /// The state of its exporters.
     pub exporters: Exporters,
 }
 
@@ -108,11 +108,11 @@ impl Sample {
         self.to.since(self.from).clamp(Duration::from_secs(1), Duration::from_secs(120))
     }
 
-    const fn suspects(&self) -> u64 {
+    const fn suspect_exporters(&self) -> u64 {
         self.exporters.stalled | self.exporters.losing | self.exporters.starved
     }
 
-    /// Whether it says nothing about a scope, for lack of traffic.
+    /// Whether a scope had no traffic, so that the sample is inconclusive for it.
     fn is_idle(&self, scope: Scope) -> bool {
         match scope {
             Scope::Exporter(_) => false,
@@ -122,14 +122,14 @@ impl Sample {
     }
 }
 
-/// The part of an agent that is judged.
+/// The part of an agent that is evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scope {
     /// One exporter of one signal, by its [`bit`].
     Exporter(u64),
     /// One of [`SIGNALS`].
     Signal(usize),
-    /// All of it.
+    /// The whole agent.
     Agent,
 }
 
@@ -140,7 +140,7 @@ fn scopes(exporters: u64) -> impl Iterator<Item = Scope> {
 
 /// How an agent or a signal delivered before the update.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Usual {
+struct FlowBaseline {
     /// Items sent per million accepted. 1 stands for any output at all.
     sent_per_million: u32,
     /// The share of lost items.
@@ -151,10 +151,10 @@ struct Usual {
     steady: bool,
 }
 
-impl Usual {
-    const FLAWLESS: Self = Self { sent_per_million: 1, lost_permille: 0, idle: false, steady: true };
+impl FlowBaseline {
+    const IDEAL: Self = Self { sent_per_million: 1, lost_permille: 0, idle: false, steady: true };
 
-    /// `unknown` is the ratio if nothing was accepted.
+    /// `unknown` is the ratio to use if nothing was accepted.
     fn of(recent: &[Sample], flow: impl Fn(&Sample) -> Flow, unknown: u32) -> Self {
         let total = recent.iter().map(&flow).fold(Flow::default(), Flow::plus);
         Self {
@@ -168,13 +168,14 @@ impl Usual {
         }
     }
 
-    /// What is worse in `flow`. Missing output counts only if at least `least` items were to be expected.
-    fn symptom(self, flow: Flow, least: f64) -> Option<Symptom> {
+    /// Returns how `flow` is worse than the baseline. Missing output counts only if at least `min_expected` items were
+    /// expected.
+    fn symptom(self, flow: Flow, min_expected: f64) -> Option<Symptom> {
         let expected = f64::from(flow.accepted) * f64::from(self.sent_per_million) / 1e6;
-        let is_telling = expected >= least || self.sent_per_million == 1;
+        let is_significant = expected >= min_expected || self.sent_per_million == 1;
         if flow.loss() > f64::from(self.lost_permille) / 1000.0 + LOSS_MARGIN {
             Some(Symptom::Loss)
-        } else if is_telling && f64::from(flow.sent) < expected * STOPPED_BELOW {
+        } else if is_significant && f64::from(flow.sent) < expected * STOPPED_BELOW {
             Some(Symptom::Undelivered)
         } else {
             (self.steady && flow.is_idle()).then_some(Symptom::Idle)
@@ -182,21 +183,21 @@ impl Usual {
     }
 }
 
-/// How an agent fared before its update. Stored with its grant, as JSON.
+/// An agent's delivery and health before its update. Stored with its grant, as JSON.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Baseline {
     #[serde(flatten)]
-    total: Usual,
+    total: FlowBaseline,
     /// Its reporting interval; 0 if it reported no metrics.
     interval_seconds: u16,
     /// `None` in a baseline of an earlier release, which has only the total.
-    signals: Option<[Usual; 4]>,
-    /// Whether any exporter was stalled; such a baseline does not say which.
+    signals: Option<[FlowBaseline; 4]>,
+    /// Whether any exporter was stalled, in an earlier release's baseline, which does not record which one.
     stalled: bool,
     stalled_exporters: u64,
     losing_exporters: u64,
-    /// Those that sent something in every interval.
+    /// Exporters that sent something in every interval.
     steady_exporters: u64,
     /// Its unhealthy components, each by the [`bit`] of its path.
     pub unhealthy: u64,
@@ -209,7 +210,7 @@ pub enum Symptom {
     Stalled,
     /// Items are refused or dropped.
     Loss,
-    /// Items come in, and next to nothing goes out.
+    /// Items are accepted, but almost none are sent.
     Undelivered,
     /// An exporter gets none of the data that comes in.
     Starved,
@@ -220,7 +221,7 @@ pub enum Symptom {
 }
 
 impl Symptom {
-    /// The reason that an operator reads.
+    /// Returns the reason shown to operators.
     pub const fn describe(self) -> &'static str {
         match self {
             Self::Stalled => "it stopped delivering: an exporter queues data and sends none",
@@ -255,14 +256,14 @@ pub enum Verdict {
     Failing(Symptom, Scope),
 }
 
-/// How the agents fare that were not updated.
+/// The symptoms of the agents that were not updated.
 #[derive(Debug, Clone, Default)]
-pub struct Others {
+pub struct ControlGroup {
     agents: u64,
     by_class: HashMap<(Scope, usize), u64>,
 }
 
-impl Others {
+impl ControlGroup {
     /// Counts an agent by its latest sample.
     pub fn add(&mut self, last: &Sample, now: UnixMillis) {
         self.agents += 1;
@@ -271,15 +272,15 @@ impl Others {
         if now.since(last.to) > last.interval() * 2 + SILENCE_MARGIN / 3 {
             return count(Scope::Agent, Symptom::Silent);
         }
-        let (total, signals) = (Usual::FLAWLESS, Some([Usual::FLAWLESS; 4]));
-        let flawless = Baseline { total, signals, steady_exporters: u64::MAX, ..Baseline::default() };
-        for scope in scopes(last.suspects()) {
-            flawless.symptom(scope, last).into_iter().for_each(|symptom| count(scope, symptom));
+        let (total, signals) = (FlowBaseline::IDEAL, Some([FlowBaseline::IDEAL; 4]));
+        let ideal = Baseline { total, signals, steady_exporters: u64::MAX, ..Baseline::default() };
+        for scope in scopes(last.suspect_exporters()) {
+            ideal.symptom(scope, last).into_iter().for_each(|symptom| count(scope, symptom));
         }
     }
 
-    /// Whether at least half of them have such a symptom too, there or as a whole.
-    fn share(&self, scope: Scope, symptom: Symptom) -> bool {
+    /// Whether at least half of them have a symptom of the same class, in this scope or overall.
+    fn shares(&self, scope: Scope, symptom: Symptom) -> bool {
         let count = |scope| self.by_class.get(&(scope, symptom.class())).copied().unwrap_or(0);
         self.agents > 0 && count(scope).max(count(Scope::Agent)) * 2 >= self.agents
     }
@@ -292,11 +293,11 @@ pub struct Update {
     pub released: UnixMillis,
     /// When it had applied the revision, or last reconnected.
     pub applied: UnixMillis,
-    /// Since when its verdict is pending.
-    pub doubted: UnixMillis,
+    /// When its verdict became pending.
+    pub pending_since: UnixMillis,
     /// How long a symptom must last.
     pub confirm: Duration,
-    /// How long the revision may hold data back on purpose, as for a batch.
+    /// How long the revision may buffer data by design, as in batching.
     pub hold: Duration,
 }
 
@@ -304,17 +305,17 @@ impl Baseline {
     /// The baseline from an agent's samples, oldest first; `None` if it is not reporting.
     pub fn of(samples: &[Sample], now: UnixMillis) -> Option<Self> {
         let recent = &samples[samples.len().saturating_sub(BASELINE_SAMPLES)..];
-        // A Collector that stops reports once more, early.
+        // A Collector sends one early, final report when it stops.
         let interval = recent.iter().map(Sample::interval).max()?;
         if now.since(recent.last()?.to) > interval * 3 + SILENCE_MARGIN {
             return None;
         }
         let exporters = || recent.iter().rev().map(|sample| sample.exporters);
         Some(Self {
-            total: Usual::of(recent, Sample::total, 1),
+            total: FlowBaseline::of(recent, Sample::total, 1),
             interval_seconds: interval.as_secs() as u16,
             // A new signal may only feed a connector.
-            signals: Some(std::array::from_fn(|index| Usual::of(recent, |one| one.signals[index], 0))),
+            signals: Some(std::array::from_fn(|index| FlowBaseline::of(recent, |one| one.signals[index], 0))),
             stalled_exporters: exporters().take(2).fold(u64::MAX, |set, one| set & one.stalled),
             losing_exporters: exporters().fold(0, |set, one| set | one.losing),
             steady_exporters: exporters().fold(u64::MAX, |set, one| set & one.sending)
@@ -323,7 +324,7 @@ impl Baseline {
         })
     }
 
-    /// `delivery` with the components that are unhealthy; `None` if there is nothing to remember.
+    /// Adds the unhealthy components to a delivery baseline. Returns `None` if there is nothing to store.
     pub fn with_components(delivery: Option<Self>, unhealthy: u64) -> Option<Self> {
         Some(Self { unhealthy, ..delivery.unwrap_or_default() }).filter(|it| *it != Self::default())
     }
@@ -333,12 +334,12 @@ impl Baseline {
         self.interval_seconds > 0
     }
 
-    /// What is worse in a sample than in the baseline.
+    /// Returns how a sample is worse than the baseline.
     fn symptom(&self, scope: Scope, sample: &Sample) -> Option<Symptom> {
         let Exporters { sending, stalled, losing, starved } = sample.exporters;
         match scope {
             Scope::Agent => self.total.symptom(sample.total(), 0.0),
-            // Of a signal that is mostly filtered out, a few items may all be.
+            // If a signal is mostly filtered out, a small interval may have no output at all.
             Scope::Signal(index) => self.signals?[index].symptom(sample.signals[index], 0.9),
             Scope::Exporter(bit) => [
                 (if self.stalled { 0 } else { stalled & !self.stalled_exporters }, Symptom::Stalled),
@@ -350,38 +351,50 @@ impl Baseline {
         }
     }
 
-    /// Judges an agent by its samples, oldest first.
-    pub fn judge(&self, samples: &[Sample], update: Update, others: &Others, now: UnixMillis) -> Verdict {
+    /// Evaluates an agent from its samples, oldest first.
+    pub fn evaluate(
+        &self,
+        samples: &[Sample],
+        update: Update,
+        others: &ControlGroup,
+        now: UnixMillis,
+    ) -> Verdict {
         let is_after = |sample: &Sample| sample.from >= update.released && sample.to > update.applied;
         let after = &samples[samples.iter().position(is_after).unwrap_or(samples.len())..];
-        let heard = samples.last().map_or(update.applied, |last| last.to.max(update.applied));
-        let patience = Duration::from_secs(u64::from(self.interval_seconds) * 3) + SILENCE_MARGIN;
-        if now.since(heard) > patience.max(update.confirm) {
-            return match others.share(Scope::Agent, Symptom::Silent) {
+        let last_seen = samples.last().map_or(update.applied, |last| last.to.max(update.applied));
+        let timeout = Duration::from_secs(u64::from(self.interval_seconds) * 3) + SILENCE_MARGIN;
+        if now.since(last_seen) > timeout.max(update.confirm) {
+            return match others.shares(Scope::Agent, Symptom::Silent) {
                 true => Verdict::Pending,
                 false => Verdict::Failing(Symptom::Silent, Scope::Agent),
             };
         }
-        let verdicts = scopes(after.last().map_or(0, Sample::suspects));
-        let verdicts = verdicts.map(|scope| self.judge_scope(scope, after, update, others));
+        let verdicts = scopes(after.last().map_or(0, Sample::suspect_exporters));
+        let verdicts = verdicts.map(|scope| self.evaluate_scope(scope, after, update, others));
         verdicts.fold(Verdict::Delivering, |worst, verdict| match (worst, verdict) {
             (Verdict::Failing(..), _) | (_, Verdict::Delivering) => worst,
             _ => verdict,
         })
     }
 
-    fn judge_scope(&self, scope: Scope, after: &[Sample], update: Update, others: &Others) -> Verdict {
+    fn evaluate_scope(
+        &self,
+        scope: Scope,
+        after: &[Sample],
+        update: Update,
+        others: &ControlGroup,
+    ) -> Verdict {
         let (Some(oldest), Some(newest)) = (after.first(), after.last()) else { return Verdict::Pending };
         // A symptom lasts from the first of an unbroken run of bad samples. Intervals without traffic do not break it.
-        let telling = after.iter().rev().map(|sample| (sample, self.symptom(scope, sample)));
-        let mut telling = telling.filter(|(sample, symptom)| symptom.is_some() || !sample.is_idle(scope));
+        let evidence = after.iter().rev().map(|sample| (sample, self.symptom(scope, sample)));
+        let mut evidence = evidence.filter(|(sample, symptom)| symptom.is_some() || !sample.is_idle(scope));
         let lasts = |first: &Sample, hold: Duration| {
             let is_older = first == oldest && after.len() >= MAX_SAMPLES;
             let needed = update.confirm + hold;
             newest.to.since(first.from) >= needed
-                || is_older && (hold.is_zero() || newest.to.since(update.doubted) >= needed)
+                || is_older && (hold.is_zero() || newest.to.since(update.pending_since) >= needed)
         };
-        let (last, symptom) = match telling.next() {
+        let (last, symptom) = match evidence.next() {
             Some((last, Some(symptom))) => (last, symptom),
             Some((_, None)) => return Verdict::Delivering,
             None => {
@@ -394,18 +407,18 @@ impl Baseline {
             }
         };
         let first =
-            telling.clone().take_while(|(_, symptom)| symptom.is_some()).last().map_or(last, |it| it.0);
+            evidence.clone().take_while(|(_, symptom)| symptom.is_some()).last().map_or(last, |it| it.0);
         let hold =
             if matches!(symptom, Symptom::Loss | Symptom::Idle) { Duration::ZERO } else { update.hold };
         let is_batching =
-            newest.to.since(first.from) <= hold && telling.any(|(_, symptom)| symptom.is_none());
+            newest.to.since(first.from) <= hold && evidence.any(|(_, symptom)| symptom.is_none());
         let is_isolated = first == last && scope != Scope::Agent && newest != last && lasts(first, hold);
-        match (others.share(scope, symptom), symptom) {
+        match (others.shares(scope, symptom), symptom) {
             _ if is_batching || is_isolated => Verdict::Delivering,
-            // The traffic ended for everybody.
+            // Traffic stopped for all agents.
             (true, Symptom::Idle | Symptom::Starved) => Verdict::Delivering,
             (false, _) if first != last && lasts(first, hold) => Verdict::Failing(symptom, scope),
-            // An outage that the others have too is not the revision's fault, but could hide one.
+            // An outage shared with the control group is not the revision's fault, but could hide one.
             _ => Verdict::Pending,
         }
     }

@@ -1,6 +1,6 @@
-//! How a rollout goes on: a machine without clock that hears how the released agents fare, and says whether the next
-//! batch may go, or why not. Whoever carries it out writes a batch down before its offers leave, so that nothing is
-//! lost or done twice; after a restart the machine is made anew from what was written.
+//! The rollout state machine. It has no clock: it takes the status of released agents and decides whether the next
+//! batch may start. The caller persists each batch before sending its offers, so that nothing is lost or repeated, and
+//! rebuilds the machine from the store after a restart.
 
 mod machine;
 mod released;
@@ -15,35 +15,33 @@ pub use released::Incarnation;
 
 use crate::time::UnixMillis;
 
-/// How many restarts after an agent applied the revision are a loop.
+/// Number of restarts after applying the revision that counts as a restart loop.
 pub const RESTART_LOOP: u8 = 3;
 
-/// How long a released agent may take to say APPLIED, whether it is connected or not.
-pub const ANSWER_WITHIN: Duration = Duration::from_secs(300);
+/// Timeout for a released agent to report APPLIED, whether or not it is connected.
+pub const APPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What stopped a rollout.
+/// The failure that stopped a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
-    /// Of which kind.
     pub kind: FaultKind,
-    /// The agent that it was seen on.
+    /// The affected agent.
     pub agent: Option<InstanceUid>,
-    /// What the agent or the operator says.
+    /// Message from the agent or the operator.
     pub text: String,
 }
 
 states! {
-    /// The kind of a fault.
     pub enum FaultKind {
         /// An agent could not apply the revision.
         Failed = "failed",
-        /// An agent that was well is not any more.
+        /// A healthy agent became unhealthy.
         HealthLost = "health lost",
-        /// An agent gave no answer in time.
+        /// An agent did not respond in time.
         NoAnswer = "no answer",
-        /// The agents of a batch left, and none of them has applied the revision: it may be what ended them.
+        /// A batch's agents left before any of them applied the revision, which may have terminated them.
         Left = "left",
-        /// An operator wants it so.
+        /// Stopped by an operator.
         Operator = "operator",
         /// An agent keeps restarting.
         RestartLoop = "restart loop",
@@ -56,25 +54,25 @@ states! {
     }
 }
 
-/// What to do now.
+/// The next action for a rollout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing before this time, unless something is heard. `None`: nothing at all.
+    /// Wait until this time or the next agent update. `None` means no deadline.
     Wait(Option<UnixMillis>),
-    /// Release so many agents.
+    /// Release this many agents.
     Release(u64),
     /// Ask an operator to approve the next stage.
     AskApproval,
     /// Pause or roll back.
     Stop(Fault),
-    /// Everybody has it.
+    /// The rollout is complete.
     Finish,
 }
 
 /// What a stage waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// Answers, of which the first is due at this time.
+    /// Agent responses; holds the earliest deadline.
     Applying(UnixMillis),
     /// The end of its soak time.
     Soaking(UnixMillis),
@@ -85,7 +83,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// The words in the API and the CLI.
+    /// Returns the name used by the API and CLI.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Applying(_) => StagePhase::Applying,
@@ -97,7 +95,7 @@ impl Phase {
     }
 }
 
-/// Where a rollout stands.
+/// Progress of a rollout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Status {
     /// `None` once the stage has passed.
@@ -108,7 +106,7 @@ pub struct Status {
     pub healthy: u64,
     /// Those that count against the failure budget.
     pub failed: u64,
-    /// How many the budget allows.
+    /// Number of failures that the budget allows.
     pub allowed: u64,
     /// Those that the telemetry gate watches.
     pub measured: u64,
@@ -120,13 +118,13 @@ pub struct Status {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub struct Coverage {
-    /// All of them.
+    /// Total number of agents.
     pub agents: u64,
     /// Those that report health, and were healthy.
     pub health: u64,
     /// Those that report the health of their components.
     pub components: u64,
-    /// Those whose delivery is judged.
+    /// Agents whose telemetry delivery is checked.
     pub telemetry: u64,
     /// In a plan, those that can validate the revision first. Later, those that did.
     pub validation: u64,
@@ -146,7 +144,7 @@ impl Coverage {
     }
 }
 
-/// The size of a batch for so many agents: at least one.
+/// Returns the batch size for a number of agents; at least 1.
 pub fn batch_size(agents: u64, percent: u8) -> u64 {
     (agents * u64::from(percent.clamp(1, 100))).div_ceil(100).max(1)
 }

@@ -14,7 +14,7 @@ pub const PACKAGE_PREFIX: &str = "package/";
 /// The prefix of a connection profile's resource name.
 pub const CONNECTION_PREFIX: &str = "connection/";
 
-/// Written before a configuration's name to assign it as a layer.
+/// Prefix that assigns a configuration as a layer.
 pub const LAYER_PREFIX: &str = "layer/";
 
 /// A part of an agent that holds one revision at a time.
@@ -78,8 +78,8 @@ impl Slot {
         }
     }
 
-    /// Why an agent without the capability gets nothing.
-    pub const fn refusal(self) -> &'static str {
+    /// Returns the error message for an agent that lacks the capability.
+    pub const fn unsupported_message(self) -> &'static str {
         match self {
             Self::Config | Self::Layer(_) => "the agent does not accept remote configuration",
             Self::Opamp => "the agent does not accept OpAMP connection settings",

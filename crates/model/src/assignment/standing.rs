@@ -1,4 +1,5 @@
-//! How far an agent is with what it is to run, from its own words: the states that API, CLI and console show.
+//! An agent's progress towards its desired configuration, derived from its reports. The API, CLI and console show these
+//! states.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,22 +12,22 @@ use super::{AssignmentId, RevisionId};
 use crate::remote_config::RemoteConfigStatus;
 
 states! {
-    /// What is known of an agent's configuration, in one word.
+    /// The sync state of an agent's configuration.
     #[derive(serde::Serialize, serde::Deserialize)]
     pub enum ConfigState {
         /// Nothing is assigned to it.
         Unmanaged = "unmanaged",
-        /// It runs what it is to run.
+        /// The agent runs its desired configuration.
         InSync = "in sync",
-        /// It was, or will be, offered another one, and has not answered.
+        /// A new configuration was or will be offered, and the agent has not responded.
         Offered = "offered",
-        /// It is at it.
+        /// The agent is applying it.
         Applying = "applying",
-        /// It could not, and says why.
+        /// The agent reported an error.
         Failed = "failed",
-        /// It said that it runs what it is to run, and its effective configuration says otherwise.
+        /// The agent reported APPLIED, but its effective configuration differs.
         Drifted = "drifted",
-        /// Something is assigned to it that it cannot take.
+        /// The agent cannot accept the assigned configuration.
         NotConfigurable = "not configurable",
     }
 }
@@ -37,26 +38,25 @@ impl ConfigState {
         self as u8
     }
 
-    /// The state of a number.
+    /// Parses the number stored in the database.
     pub fn from_number(number: u8) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
     }
 }
 
-/// What was decided about an agent's configuration when it was heard last.
+/// The configuration decision made at an agent's last report.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Place {
-    /// How far it is.
+pub struct ConfigPlacement {
     pub state: ConfigState,
-    /// The assignment that decides; `None` for an override.
+    /// The winning assignment; `None` for an override.
     pub assignment: Option<AssignmentId>,
-    /// What it is to run.
+    /// The desired revision.
     pub revision: Option<RevisionId>,
-    /// Why it is not in sync, in words for the operator; may be empty.
+    /// Human-readable reason why it is not in sync; may be empty.
     pub reason: String,
 }
 
-impl Place {
+impl ConfigPlacement {
     /// Nothing is assigned.
     pub const UNMANAGED: Self =
         Self { state: ConfigState::Unmanaged, assignment: None, revision: None, reason: String::new() };
@@ -68,7 +68,7 @@ impl fmt::Display for ConfigState {
     }
 }
 
-/// Words that are no state of a configuration.
+/// Error from parsing a `ConfigState`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("use unmanaged, in sync, offered, applying, failed, drifted or not configurable")]
 pub struct UnknownConfigState;
@@ -76,96 +76,93 @@ pub struct UnknownConfigState;
 impl FromStr for ConfigState {
     type Err = UnknownConfigState;
 
-    /// Also reads the words with `_` or `-` between them.
+    /// Also accepts `_` or `-` in place of spaces.
     fn from_str(text: &str) -> Result<Self, UnknownConfigState> {
         let text = text.replace(['_', '-'], " ");
         Self::ALL.into_iter().find(|state| state.as_str() == text).ok_or(UnknownConfigState)
     }
 }
 
-/// What an agent says about the configuration that it received last, and what became of our offers.
+/// An agent's reported remote configuration status, and the outcome of the server's offers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Held<'a> {
-    /// What it can do.
+pub struct ReportedStatus<'a> {
     pub capabilities: AgentCapabilities,
     /// The hash that it reports; `None` when it reported none.
     pub hash: Option<&'a [u8]>,
-    /// What became of that one.
+    /// The status of the configuration with that hash.
     pub status: RemoteConfigStatus,
-    /// Our offer was repeated as often as allowed, in vain.
-    pub given_up: bool,
-    /// Its effective configuration lacks something of what it says it applied.
+    /// The offer's retries are exhausted.
+    pub retries_exhausted: bool,
+    /// The effective configuration lacks part of the applied one.
     pub drifted: bool,
 }
 
-/// How far one agent is with one revision.
+/// One agent's progress in applying one revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
-pub enum Standing {
-    /// It runs it, or cannot say and was offered it.
+pub enum ApplyStatus {
+    /// Applied, or offered to an agent that cannot report its status.
     Applied,
-    /// It is at it.
     Applying,
-    /// It could not.
     Failed,
-    /// It has not answered.
+    /// No response yet.
     Waiting,
-    /// It never answered any of the offers.
+    /// No response to any retry of the offer.
     Unanswered,
 }
 
-/// How far an agent is with the revision of this hash.
-pub fn standing(hash: &[u8], held: &Held<'_>) -> Standing {
-    if held.hash != Some(hash) {
-        // Who cannot report says nothing whatever it does: no answer can be waited for.
-        return match held.capabilities.has(Bit::ReportsRemoteConfig) {
-            false => Standing::Applied,
-            true if held.given_up => Standing::Unanswered,
-            true => Standing::Waiting,
+/// Returns an agent's progress with the revision that has this hash.
+pub fn apply_status(hash: &[u8], reported: &ReportedStatus<'_>) -> ApplyStatus {
+    if reported.hash != Some(hash) {
+        // An agent without the capability never responds, so do not wait for it.
+        return match reported.capabilities.has(Bit::ReportsRemoteConfig) {
+            false => ApplyStatus::Applied,
+            true if reported.retries_exhausted => ApplyStatus::Unanswered,
+            true => ApplyStatus::Waiting,
         };
     }
-    match held.status {
-        RemoteConfigStatus::Applied => Standing::Applied,
-        RemoteConfigStatus::Failed => Standing::Failed,
-        RemoteConfigStatus::Applying | RemoteConfigStatus::Unset => Standing::Applying,
+    match reported.status {
+        RemoteConfigStatus::Applied => ApplyStatus::Applied,
+        RemoteConfigStatus::Failed => ApplyStatus::Failed,
+        RemoteConfigStatus::Applying | RemoteConfigStatus::Unset => ApplyStatus::Applying,
     }
 }
 
-/// The state of an agent's configuration. `hash` is that of what it is to run.
-pub fn config_state(desired: Desired, hash: Option<&[u8]>, held: &Held<'_>) -> ConfigState {
+/// Returns the state of an agent's configuration. `hash` is that of the desired configuration.
+pub fn config_state(desired: Desired, hash: Option<&[u8]>, reported: &ReportedStatus<'_>) -> ConfigState {
     let hash = match (desired, hash) {
         (Desired::Unmanaged, _) => return ConfigState::Unmanaged,
-        _ if !held.capabilities.has(Bit::AcceptsRemoteConfig) => return ConfigState::NotConfigurable,
+        _ if !reported.capabilities.has(Bit::AcceptsRemoteConfig) => return ConfigState::NotConfigurable,
         (Desired::Waiting(_), _) | (_, None) => return ConfigState::Unmanaged,
         (_, Some(hash)) => hash,
     };
-    match standing(hash, held) {
-        Standing::Applied if held.hash != Some(hash) => ConfigState::Offered,
-        // It runs nothing of ours, and a supervised Collector may be stopped.
-        Standing::Applied if matches!(desired, Desired::Clear(_)) => ConfigState::Unmanaged,
-        Standing::Applied if held.drifted => ConfigState::Drifted,
-        Standing::Applied => ConfigState::InSync,
-        Standing::Applying => ConfigState::Applying,
-        Standing::Failed => ConfigState::Failed,
-        Standing::Waiting | Standing::Unanswered => ConfigState::Offered,
+    match apply_status(hash, reported) {
+        ApplyStatus::Applied if reported.hash != Some(hash) => ConfigState::Offered,
+        // The agent runs no assigned configuration, and a supervised Collector may be stopped.
+        ApplyStatus::Applied if matches!(desired, Desired::Clear(_)) => ConfigState::Unmanaged,
+        ApplyStatus::Applied if reported.drifted => ConfigState::Drifted,
+        ApplyStatus::Applied => ConfigState::InSync,
+        ApplyStatus::Applying => ConfigState::Applying,
+        ApplyStatus::Failed => ConfigState::Failed,
+        ApplyStatus::Waiting | ApplyStatus::Unanswered => ConfigState::Offered,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::By;
+    use super::super::DesiredSource;
     use super::*;
 
-    const DESIRED: Desired = Desired::Revision(By::Assignment(AssignmentId(1)), RevisionId(1));
+    const DESIRED: Desired = Desired::Revision(DesiredSource::Assignment(AssignmentId(1)), RevisionId(1));
 
-    fn held(hash: Option<&'static [u8]>, status: RemoteConfigStatus) -> Held<'static> {
+    fn status_report(hash: Option<&'static [u8]>, status: RemoteConfigStatus) -> ReportedStatus<'static> {
         let capabilities = [Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig].into_iter().collect();
-        Held { capabilities, hash, status, given_up: false, drifted: false }
+        ReportedStatus { capabilities, hash, status, retries_exhausted: false, drifted: false }
     }
 
     #[test]
-    fn the_agents_own_words_decide() {
+    fn state_follows_reported_status() {
         use RemoteConfigStatus as S;
-        let state = |hash, status| config_state(DESIRED, Some(b"new"), &held(hash, status));
+        let state = |hash, status| config_state(DESIRED, Some(b"new"), &status_report(hash, status));
         assert_eq!(state(Some(b"new"), S::Applied), ConfigState::InSync);
         assert_eq!(state(Some(b"new"), S::Applying), ConfigState::Applying);
         assert_eq!(state(Some(b"new"), S::Failed), ConfigState::Failed);
@@ -179,39 +176,39 @@ mod tests {
     }
 
     #[test]
-    fn s30_what_an_agent_cannot_take_is_called_so_and_only_if_something_is_assigned() {
-        let mut seen = held(None, RemoteConfigStatus::Unset);
-        seen.capabilities = [Bit::ReportsStatus].into_iter().collect();
-        assert_eq!(config_state(DESIRED, Some(b"new"), &seen), ConfigState::NotConfigurable);
-        assert_eq!(config_state(Desired::Unmanaged, None, &seen), ConfigState::Unmanaged);
+    fn s30_not_configurable_only_if_something_is_assigned() {
+        let mut reported_status = status_report(None, RemoteConfigStatus::Unset);
+        reported_status.capabilities = [Bit::ReportsStatus].into_iter().collect();
+        assert_eq!(config_state(DESIRED, Some(b"new"), &reported_status), ConfigState::NotConfigurable);
+        assert_eq!(config_state(Desired::Unmanaged, None, &reported_status), ConfigState::Unmanaged);
     }
 
     #[test]
-    fn an_effective_configuration_that_says_otherwise_is_drift() {
-        let mut seen = held(Some(b"new"), RemoteConfigStatus::Applied);
-        seen.drifted = true;
-        assert_eq!(config_state(DESIRED, Some(b"new"), &seen), ConfigState::Drifted);
+    fn differing_effective_config_is_drift() {
+        let mut reported_status = status_report(Some(b"new"), RemoteConfigStatus::Applied);
+        reported_status.drifted = true;
+        assert_eq!(config_state(DESIRED, Some(b"new"), &reported_status), ConfigState::Drifted);
     }
 
     #[test]
     fn an_agent_with_the_empty_configuration_is_not_in_sync() {
-        let seen = held(Some(b"empty"), RemoteConfigStatus::Applied);
+        let reported_status = status_report(Some(b"empty"), RemoteConfigStatus::Applied);
         assert_eq!(
-            config_state(Desired::Clear(AssignmentId(1)), Some(b"empty"), &seen),
+            config_state(Desired::Clear(AssignmentId(1)), Some(b"empty"), &reported_status),
             ConfigState::Unmanaged
         );
     }
 
     #[test]
-    fn who_cannot_report_is_not_waited_for_and_not_called_in_sync() {
-        let mut seen = held(None, RemoteConfigStatus::Unset);
-        seen.capabilities = [Bit::AcceptsRemoteConfig].into_iter().collect();
-        assert_eq!(standing(b"new", &seen), Standing::Applied);
-        assert_eq!(config_state(DESIRED, Some(b"new"), &seen), ConfigState::Offered);
+    fn non_reporting_agent_is_neither_awaited_nor_in_sync() {
+        let mut reported_status = status_report(None, RemoteConfigStatus::Unset);
+        reported_status.capabilities = [Bit::AcceptsRemoteConfig].into_iter().collect();
+        assert_eq!(apply_status(b"new", &reported_status), ApplyStatus::Applied);
+        assert_eq!(config_state(DESIRED, Some(b"new"), &reported_status), ConfigState::Offered);
     }
 
     #[test]
-    fn words_read_back_with_any_joint() {
+    fn parses_states_with_any_separator() {
         for state in ConfigState::ALL {
             assert_eq!(state.as_str().parse(), Ok(state));
             assert_eq!(state.as_str().replace(' ', "_").parse(), Ok(state));

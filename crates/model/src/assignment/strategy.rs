@@ -12,10 +12,10 @@ use super::rollout::{Coverage, batch_size};
 pub const DEFAULT_SOAK: Duration = Duration::from_secs(60);
 /// The longest soak time.
 pub const MAX_SOAK: Duration = Duration::from_secs(7 * 86_400);
-/// The most stages that can be listed.
+/// Maximum number of stages.
 pub const MAX_STAGES: usize = 20;
 
-/// What an operator asked for; `None` is the default. Stored as JSON.
+/// Rollout options set by an operator; `None` means the default. Stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Strategy {
@@ -31,11 +31,11 @@ pub struct Strategy {
     pub approval: Option<Approval>,
     /// How many agents may fail.
     pub failure_budget: Option<Budget>,
-    /// What happens when more do.
+    /// Action when the failure budget is exceeded.
     pub on_failure: Option<OnFailure>,
     /// Whether delivery is watched.
     pub telemetry_gate: Option<bool>,
-    /// What the rollout that follows this strategy has noted. No operator sets it.
+    /// State stored by the rollout that uses this strategy. Not set by operators.
     pub record: Option<Record>,
 }
 
@@ -113,7 +113,7 @@ impl fmt::Display for Budget {
     }
 }
 
-/// Text that is not a failure budget.
+/// Error from parsing a `Budget`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("use a number of agents such as 2, or a whole percentage below 100 such as 5%")]
 pub struct InvalidBudget;
@@ -147,9 +147,9 @@ impl Strategy {
         }
     }
 
-    /// What a rollout to an older revision inherits. Nothing may delay it, or bring the newer revision back.
+    /// Returns the strategy for a rollout to an older revision. Nothing may delay it or bring the newer revision back.
     #[must_use]
-    pub fn going_back(&self, percent: u8) -> Self {
+    pub fn for_revert(&self, percent: u8) -> Self {
         Self {
             soak_seconds: self.soak_seconds.filter(|_| percent < 100),
             later_soak_seconds: self.later_soak_seconds.filter(|_| percent < 100),
@@ -164,12 +164,10 @@ impl Strategy {
         self.stages.as_deref().unwrap_or_default()
     }
 
-    /// The canary selector.
     pub fn canary(&self) -> Option<&str> {
         self.canary.as_deref().filter(|text| !text.is_empty())
     }
 
-    /// The failure budget.
     pub fn budget(&self) -> Budget {
         self.failure_budget.unwrap_or(Budget::Agents(0))
     }
@@ -185,8 +183,9 @@ impl Strategy {
         (first, Duration::from_secs(self.later_soak_seconds.unwrap_or(first.as_secs() / 4)))
     }
 
-    /// Whether the target can be settled at the start: nobody is held back, soaked or returned, so no grants are needed.
-    pub fn is_at_once(&self, percent: u8) -> bool {
+    /// Whether the target can be settled at the start: no agent is held back, soaked or rolled back, so no grants are
+    /// needed.
+    pub fn is_immediate(&self, percent: u8) -> bool {
         self.is_single_batch(percent)
             && self.soaks(percent).0.is_zero()
             && self.on_failure != Some(OnFailure::Rollback)
@@ -234,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn stages_grow_to_their_cumulative_share_and_end_with_everybody() {
+    fn stages_grow_to_their_cumulative_share_and_cover_all_agents() {
         let canary = |strategy| Strategy { canary: Some("a=b".into()), ..strategy };
         assert_eq!(staged(&[1, 10, 50]).stage_sizes(10, 1000, 0), [10, 90, 400, 500]);
         assert_eq!(staged(&[1, 10, 50]).stage_sizes(10, 3, 0), [1, 1, 1], "no stage is empty");
@@ -247,7 +246,7 @@ mod tests {
     fn only_a_single_batch_has_no_soak_by_default() {
         let seconds = |strategy: &Strategy, percent| {
             let (first, later) = strategy.soaks(percent);
-            (first.as_secs(), later.as_secs(), strategy.is_at_once(percent))
+            (first.as_secs(), later.as_secs(), strategy.is_immediate(percent))
         };
         let default = Strategy::default();
         assert_eq!(seconds(&default, 10), (60, 15, false));
@@ -265,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn going_back_drops_whatever_would_delay_or_undo_it() {
+    fn revert_drops_options_that_would_delay_or_undo_it() {
         let careful = Strategy {
             soak_seconds: Some(600),
             canary: Some("a=b".into()),
@@ -273,12 +272,12 @@ mod tests {
             on_failure: Some(OnFailure::Rollback),
             ..staged(&[1])
         };
-        assert!(careful.going_back(100).is_at_once(100));
-        assert_eq!(careful.going_back(50), Strategy { soak_seconds: Some(600), ..Strategy::default() });
+        assert!(careful.for_revert(100).is_immediate(100));
+        assert_eq!(careful.for_revert(50), Strategy { soak_seconds: Some(600), ..Strategy::default() });
     }
 
     #[test]
-    fn budgets_read_back_and_round_down() {
+    fn budgets_round_trip_and_round_down() {
         for (text, allowed) in [("0", 0), ("3", 3), ("5%", 1), ("99%", 38)] {
             let budget: Budget = text.parse().unwrap();
             assert_eq!((budget.to_string().as_str(), budget.allows(39)), (text, allowed));

@@ -1,11 +1,11 @@
-//! Attributes: nothing is lost between the wire and the model, and what a value's text is.
+//! Tests for attribute formatting and lossless wire conversion.
 
 use proptest::prelude::*;
 
 use super::*;
 
 #[test]
-fn s5_the_text_of_a_value_says_its_type_where_that_matters() {
+fn s5_display_distinguishes_value_types() {
     let text = |value: AttributeValue| value.to_string();
     assert_eq!(text("a\"b".into()), "a\"b");
     assert_eq!(text(AttributeValue::Int(-7)), "-7");
@@ -33,7 +33,7 @@ fn s5_bytes_are_written_in_base64() {
 }
 
 #[test]
-fn s5_of_several_values_the_first_identifying_one_is_given_and_all_are_kept() {
+fn s5_repeated_keys_are_kept_and_get_returns_the_first() {
     let description = wire::AgentDescription {
         identifying_attributes: vec![
             Attribute::new("a", "1".into()).into(),
@@ -73,13 +73,13 @@ fn value() -> impl Strategy<Value = AttributeValue> {
 
 proptest! {
     #[test]
-    fn s5_a_value_survives_the_way_to_the_wire_and_back(value in value()) {
+    fn s5_values_round_trip_through_the_wire_format(value in value()) {
         let wire = wire::AnyValue::from(value.clone());
         prop_assert_eq!(AttributeValue::from(wire), value);
     }
 
     #[test]
-    fn s5_text_is_agrees_with_the_text(value in value(), other in ".{0,3}") {
+    fn s5_text_is_matches_display(value in value(), other in ".{0,3}") {
         prop_assert!(value.text_is(&value.to_string()));
         prop_assert_eq!(value.text_is(&other), value.to_string() == other);
     }

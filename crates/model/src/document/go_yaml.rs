@@ -45,8 +45,8 @@ fn rewrite(
     is_open: impl Fn(usize) -> bool,
 ) -> Option<(Range<usize>, String)> {
     let index = |number: u32| usize::try_from(number).ok()?.checked_sub(1);
-    let line: usize = text.split_inclusive('\n').take(index(error.place.line)?).map(str::len).sum();
-    let at = line + text[line..].char_indices().nth(index(error.place.column)?)?.0;
+    let line: usize = text.split_inclusive('\n').take(index(error.position.line)?).map(str::len).sum();
+    let at = line + text[line..].char_indices().nth(index(error.position.column)?)?.0;
     let reindent = |line: usize| {
         let end = text.len() - text[line..].trim_start_matches([' ', '\t']).len();
         is_open(line).then(|| (line..end, indent.to_owned()))

@@ -1,5 +1,4 @@
-//! Reads JSON to a [`Node`]. serde_json bounds the depth; places inside a file are not known afterwards, only that
-//! of an error.
+//! Parses JSON into a `Node`. serde_json bounds the depth. Only errors have a line and column; nodes do not.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -7,25 +6,25 @@ use std::sync::Arc;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-use super::tree::{Entry, Node, ParseError, Place, Scalar, Value};
+use super::tree::{Entry, Node, ParseError, Position, Scalar, Value};
 
-/// Reads a text. `file` goes into the places.
+/// Parses `text`. `file` is the file index recorded in positions.
 pub fn parse(text: &str, file: u16) -> Result<Arc<Node>, ParseError> {
-    let place = Place { file, line: 0, column: 0 };
+    let position = Position { file, line: 0, column: 0 };
     let mut reader = serde_json::Deserializer::from_str(text);
-    let read = Seed(place).deserialize(&mut reader).and_then(|node| reader.end().map(|()| node));
+    let read = Seed(position).deserialize(&mut reader).and_then(|node| reader.end().map(|()| node));
     read.map_err(|error| {
         let whole = error.to_string();
         let reason = whole.rsplit_once(" at line ").map_or(whole.as_str(), |(reason, _)| reason);
         let number = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        let place = Place { file, line: number(error.line()), column: number(error.column()) };
-        ParseError { place, reason: reason.to_owned() }
+        let position = Position { file, line: number(error.line()), column: number(error.column()) };
+        ParseError { position, reason: reason.to_owned() }
     })
 }
 
-/// Makes a node with this place.
+/// Deserializes nodes, giving each this position.
 #[derive(Clone, Copy)]
-struct Seed(Place);
+struct Seed(Position);
 
 impl Seed {
     fn plain(self, text: String) -> Arc<Node> {
@@ -88,7 +87,7 @@ impl<'de> Visitor<'de> for Seed {
                 let short: String = key.chars().take(64).collect();
                 return Err(A::Error::custom(format_args!("duplicate key {short:?}")));
             }
-            entries.push(Entry { key, place: self.0, value: map.next_value_seed(self)? });
+            entries.push(Entry { key, position: self.0, value: map.next_value_seed(self)? });
         }
         Ok(Arc::new(Node::new(self.0, Value::Map(entries))))
     }
@@ -99,19 +98,19 @@ mod tests {
     use super::*;
 
     fn error(text: &str) -> (u32, u32, String) {
-        let ParseError { place, reason } = parse(text, 0).unwrap_err();
-        (place.line, place.column, reason)
+        let ParseError { position, reason } = parse(text, 0).unwrap_err();
+        (position.line, position.column, reason)
     }
 
     #[test]
     fn json_is_read_to_the_same_tree_as_yaml() {
         let text = r#"{"a": [1, 2.5, true, null, "x"], "b": {"c": "1"}}"#;
         let yaml = super::super::yaml::parse(text, 0, &mut Default::default()).unwrap().root.unwrap();
-        assert!(parse(text, 0).unwrap().same(&yaml));
+        assert!(parse(text, 0).unwrap().is_equivalent(&yaml));
     }
 
     #[test]
-    fn an_error_in_json_has_its_place() {
+    fn json_errors_have_positions() {
         assert_eq!(error("{\n \"a\": 1,\n}"), (3, 1, "trailing comma".to_owned()));
         assert_eq!(error("{\"a\": 1,\n\"a\": 2}"), (2, 3, "duplicate key \"a\"".to_owned()));
         assert_eq!(error("1 2"), (1, 3, "trailing characters".to_owned()));

@@ -1,116 +1,103 @@
-//! What a structured file says: scalars, lists and maps with the places where they stand. Scalars stay as they
-//! were written, since their type is for the agent to say; [`Scalar::meaning`] is only for comparing.
+//! A document tree of scalars, lists and maps with source positions. Scalars keep their source text, because the agent
+//! decides their type; `Scalar::resolve` is only for comparison.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Where something stands.
+/// A source position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, PartialOrd, Ord)]
-pub struct Place {
-    /// Number of the file, from 0.
+pub struct Position {
+    /// Zero-based file index.
     pub file: u16,
-    /// From 1; 0: not known.
+    /// One-based; 0 if unknown.
     pub line: u32,
-    /// In characters from 1; 0: not known.
+    /// One-based, in characters; 0 if unknown.
     pub column: u32,
 }
 
-/// Why a text is not accepted.
+/// A syntax error with its position.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct ParseError {
-    /// Where.
-    pub place: Place,
-    /// What is wrong there.
+    pub position: Position,
     pub reason: String,
 }
 
-/// A value and all below it.
+/// A value and its descendants.
 #[derive(Debug)]
 pub struct Node {
-    /// Where it begins.
-    pub place: Place,
-    /// What it is.
+    /// Start position.
+    pub position: Position,
     pub value: Value,
-    /// How many nodes it has with aliases followed, itself included.
+    /// Number of nodes with aliases expanded, including this one.
     weight: usize,
-    /// How many nodes lie upon each other, itself included.
+    /// Height of the subtree, including this node.
     height: usize,
 }
 
-/// What a node is. Nodes can be shared through aliases: whoever walks a tree walks at most its weight.
+/// A node's content. Aliases share nodes, so a traversal visits at most `Node::weight` nodes.
 #[derive(Debug)]
 pub enum Value {
-    /// A single value.
     Scalar(Scalar),
-    /// Values in their order.
+    /// Items in source order.
     List(Vec<Arc<Node>>),
-    /// Values by key, in their order; no key occurs twice.
+    /// Entries in source order, with unique keys.
     Map(Vec<Entry>),
 }
 
 /// A key with its value.
 #[derive(Debug, Clone)]
 pub struct Entry {
-    /// The key's text.
     pub key: String,
-    /// Where the key stands.
-    pub place: Place,
-    /// The value.
+    pub position: Position,
     pub value: Arc<Node>,
 }
 
-/// A single value as it was written.
+/// A scalar in its source form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scalar {
     /// Its text without quotes.
     pub text: String,
-    /// Whether it is a text whatever it looks like: quoted, a block, or tagged as one.
+    /// Whether it is always a string: quoted, a block scalar or tagged `!!str`.
     pub is_text: bool,
 }
 
-/// What a scalar means, as far as that is the same for everyone who reads YAML.
+/// A scalar's typed value, as far as all YAML parsers agree on it.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Meaning<'a> {
-    /// No value.
+pub enum ResolvedScalar<'a> {
     Null,
-    /// A truth value.
     Bool(bool),
-    /// A whole number.
     Int(i128),
-    /// Another number.
     Float(f64),
-    /// Anything else.
     Text(&'a str),
 }
 
 impl Node {
-    /// A node of this value.
-    pub fn new(place: Place, value: Value) -> Self {
-        let below = |nodes: &mut dyn Iterator<Item = &Arc<Self>>| {
+    pub fn new(position: Position, value: Value) -> Self {
+        let measure = |nodes: &mut dyn Iterator<Item = &Arc<Self>>| {
             nodes.fold((1, 0), |(weight, height): (usize, usize), node| {
                 (weight.saturating_add(node.weight), height.max(node.height))
             })
         };
         let (weight, height) = match &value {
             Value::Scalar(_) => (1, 0),
-            Value::List(items) => below(&mut items.iter()),
-            Value::Map(entries) => below(&mut entries.iter().map(|entry| &entry.value)),
+            Value::List(items) => measure(&mut items.iter()),
+            Value::Map(entries) => measure(&mut entries.iter().map(|entry| &entry.value)),
         };
-        Self { place, value, weight, height: height + 1 }
+        Self { position, value, weight, height: height + 1 }
     }
 
-    /// How many nodes a walk meets.
+    /// Returns the number of nodes with aliases expanded.
     pub fn weight(&self) -> usize {
         self.weight
     }
 
-    /// How many nodes lie upon each other.
+    /// Returns the height of the subtree.
     pub fn height(&self) -> usize {
         self.height
     }
 
-    /// The entries of a map; none when it is something else.
+    /// Returns a map's entries; empty for other values.
     pub fn entries(&self) -> &[Entry] {
         match &self.value {
             Value::Map(entries) => entries,
@@ -118,7 +105,7 @@ impl Node {
         }
     }
 
-    /// The items of a list; none when it is something else.
+    /// Returns a list's items; empty for other values.
     pub fn items(&self) -> &[Arc<Self>] {
         match &self.value {
             Value::List(items) => items,
@@ -131,7 +118,7 @@ impl Node {
         self.entries().iter().find(|entry| entry.key == key).map(|entry| &entry.value)
     }
 
-    /// The value under keys of maps in maps.
+    /// Returns the value at a path of nested map keys.
     pub fn at(&self, path: &[&str]) -> Option<&Self> {
         path.iter().try_fold(self, |node, key| node.get(key).map(Arc::as_ref))
     }
@@ -144,27 +131,30 @@ impl Node {
         }
     }
 
-    /// Whether it says nothing: null, an empty list or an empty map. Agents write one for the other.
-    pub fn is_nothing(&self) -> bool {
+    /// Whether it is null, an empty list or an empty map. Agents use these interchangeably.
+    pub fn is_null_or_empty(&self) -> bool {
         match &self.value {
-            Value::Scalar(scalar) => scalar.meaning() == Meaning::Null,
+            Value::Scalar(scalar) => scalar.resolve() == ResolvedScalar::Null,
             Value::List(items) => items.is_empty(),
             Value::Map(entries) => entries.is_empty(),
         }
     }
 
-    /// Whether both mean the same: maps in any order, lists in theirs, scalars by meaning.
-    pub fn same(&self, other: &Self) -> bool {
-        if std::ptr::eq(self, other) || (self.is_nothing() && other.is_nothing()) {
+    /// Semantic equality: maps in any order, lists in order, scalars by resolved value.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        if std::ptr::eq(self, other) || (self.is_null_or_empty() && other.is_null_or_empty()) {
             return true;
         }
         match (&self.value, &other.value) {
-            (Value::Scalar(a), Value::Scalar(b)) => a.same(b),
-            (Value::List(a), Value::List(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.same(b)),
+            (Value::Scalar(a), Value::Scalar(b)) => a.is_equivalent(b),
+            (Value::List(a), Value::List(b)) => {
+                a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.is_equivalent(b))
+            }
             (Value::Map(a), Value::Map(b)) => {
                 let index = index(b);
                 a.len() == b.len()
-                    && a.iter().all(|a| index.get(a.key.as_str()).is_some_and(|b| a.value.same(&b.value)))
+                    && a.iter()
+                        .all(|a| index.get(a.key.as_str()).is_some_and(|b| a.value.is_equivalent(&b.value)))
             }
             (Value::Scalar(_) | Value::List(_) | Value::Map(_), _) => false,
         }
@@ -177,29 +167,28 @@ pub fn index(entries: &[Entry]) -> HashMap<&str, &Entry> {
 }
 
 impl Scalar {
-    /// What it means: YAML's core schema, and the spellings of whole numbers that Go's reader knows beside it.
-    pub fn meaning(&self) -> Meaning<'_> {
+    /// Resolves the type by YAML's core schema, plus the integer forms that go-yaml accepts.
+    pub fn resolve(&self) -> ResolvedScalar<'_> {
         if self.is_text {
-            return Meaning::Text(&self.text);
+            return ResolvedScalar::Text(&self.text);
         }
         match self.text.as_str() {
-            "" | "~" | "null" | "Null" | "NULL" => Meaning::Null,
-            "true" | "True" | "TRUE" => Meaning::Bool(true),
-            "false" | "False" | "FALSE" => Meaning::Bool(false),
+            "" | "~" | "null" | "Null" | "NULL" => ResolvedScalar::Null,
+            "true" | "True" | "TRUE" => ResolvedScalar::Bool(true),
+            "false" | "False" | "FALSE" => ResolvedScalar::Bool(false),
             text => int(text)
-                .map(Meaning::Int)
-                .or_else(|| float(text).map(Meaning::Float))
-                .unwrap_or(Meaning::Text(text)),
+                .map(ResolvedScalar::Int)
+                .or_else(|| float(text).map(ResolvedScalar::Float))
+                .unwrap_or(ResolvedScalar::Text(text)),
         }
     }
 
-    /// Whether both mean the same.
-    pub fn same(&self, other: &Self) -> bool {
-        match (self.meaning(), other.meaning()) {
-            (Meaning::Float(a), Meaning::Float(b)) => a == b || (a.is_nan() && b.is_nan()),
-            (Meaning::Int(int), Meaning::Float(float)) | (Meaning::Float(float), Meaning::Int(int)) => {
-                int as f64 == float
-            }
+    /// Whether both resolve to the same value.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        match (self.resolve(), other.resolve()) {
+            (ResolvedScalar::Float(a), ResolvedScalar::Float(b)) => a == b || (a.is_nan() && b.is_nan()),
+            (ResolvedScalar::Int(int), ResolvedScalar::Float(float))
+            | (ResolvedScalar::Float(float), ResolvedScalar::Int(int)) => int as f64 == float,
             (a, b) => a == b,
         }
     }
@@ -249,11 +238,11 @@ mod tests {
     }
 
     fn same(a: &str, b: &str) -> bool {
-        plain(a).same(&plain(b)) && plain(b).same(&plain(a))
+        plain(a).is_equivalent(&plain(b)) && plain(b).is_equivalent(&plain(a))
     }
 
     #[test]
-    fn scalars_are_compared_by_what_they_mean() {
+    fn scalars_compare_by_resolved_value() {
         for (a, b) in [
             ("0x10", "16"),
             ("0o17", "15"),
@@ -276,10 +265,10 @@ mod tests {
     }
 
     #[test]
-    fn a_quoted_scalar_is_a_text() {
+    fn quoted_scalar_is_a_string() {
         let quoted = |text: &str| Scalar { text: text.to_owned(), is_text: true };
-        assert!(quoted("1s").same(&plain("1s")));
-        assert!(!quoted("16").same(&plain("16")));
-        assert!(!quoted("").same(&plain("")));
+        assert!(quoted("1s").is_equivalent(&plain("1s")));
+        assert!(!quoted("16").is_equivalent(&plain("16")));
+        assert!(!quoted("").is_equivalent(&plain("")));
     }
 }

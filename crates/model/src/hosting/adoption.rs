@@ -1,4 +1,4 @@
-//! A project that was taken over from Docker Compose, and keeps using its directories in place.
+//! A project adopted from Docker Compose, which keeps using its directories in place.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub struct Adoption {
 }
 
 impl Adoption {
-    /// The host path of a relative bind mount that lies in, or contains, an adopted one.
+    /// Returns the host path of a relative bind mount that is inside, or contains, an adopted one.
     pub fn host_path(&self, subpath: &str) -> Option<String> {
         let inside = self.paths.iter().rev().find_map(|(adopted, path)| {
             Some(resolve(path, Path::new(subpath).strip_prefix(adopted).ok()?.to_str()?))

@@ -1,84 +1,72 @@
-//! A deployment leads a project from the releases that its services have to others. It either comes to its end, or goes
-//! back with a reason.
+//! A deployment moves a project's services to new releases. It either completes or rolls back with a reason.
 
 use host_proto::id::{ProjectId, ReleaseId, ServiceId};
 
 use crate::time::UnixMillis;
 
-/// The number of a deployment, over all projects.
+/// Deployment ID, unique across projects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DeploymentId(pub i64);
 
-/// The way of a project from some releases to others.
+/// One transition of a project's services to new releases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deployment {
-    /// Its number.
     pub id: DeploymentId,
-    /// Of which project.
     pub project_id: ProjectId,
-    /// How it stands.
     pub state: DeploymentState,
-    /// Why it went back.
+    /// Reason for the rollback.
     pub reason: Option<String>,
-    /// What each service of it goes from and to.
+    /// The release change of each service.
     pub items: Vec<DeploymentItem>,
-    /// Who wanted it.
     pub created_by: String,
-    /// Why.
     pub message: String,
-    /// When.
     pub created_at: UnixMillis,
-    /// When it was over.
     pub finished_at: Option<UnixMillis>,
 }
 
-/// What a service goes from and to.
+/// One service's release change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeploymentItem {
-    /// Which service.
     pub service_id: ServiceId,
-    /// Its name, for the time when it is gone.
+    /// Stored because the service may be deleted later.
     pub service_name: String,
-    /// Its release before; none: it is new.
+    /// Previous release; `None` for a new service.
     pub from: Option<ReleaseId>,
-    /// Its release after; none: it is removed.
+    /// Target release; `None` if the service is being removed.
     pub to: Option<ReleaseId>,
-    /// How it stands.
     pub outcome: ItemOutcome,
     /// The stages of its canary, if it has one.
     pub canary: Vec<crate::service::canary::Stage>,
 }
 
 states! {
-    /// How a deployment stands.
+    /// State of a deployment.
     pub enum DeploymentState {
-        /// It goes on.
         Running = "running",
-        /// Something failed, or a person stopped it: the services go back.
+        /// The deployment failed or was cancelled, and services are being reverted.
         RollingBack = "rolling back",
         /// Every service runs its new release.
         Done = "done",
-        /// The services run what they ran before.
+        /// The services run their previous releases.
         RolledBack = "rolled back",
-        /// Another deployment took its place.
+        /// Replaced by a later deployment.
         Superseded = "superseded",
     }
 }
 
 impl DeploymentState {
-    /// Whether it is over.
-    pub const fn is_over(self) -> bool {
+    pub const fn is_finished(self) -> bool {
         matches!(self, Self::Done | Self::RolledBack | Self::Superseded)
     }
 }
 
-/// How a service of a deployment stands.
+/// One service's outcome in a deployment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ItemOutcome {
-    /// Its turn comes, or it is under way.
+    /// Queued or in progress.
     Waiting,
     /// It runs the new release.
     Done,
-    /// It could not, for this reason.
+    /// Failed, with the reason.
     Failed(String),
 }

@@ -4,7 +4,7 @@ use host_proto::desired::{AccessRules, Domain};
 use host_proto::id::{CertificateId, HostId, ServiceId};
 use serde::{Deserialize, Serialize};
 
-use super::{ProjectWorld, Service};
+use super::{ProjectSnapshot, Service};
 use crate::time::UnixMillis;
 
 /// The default ACME directory.
@@ -50,7 +50,7 @@ pub struct DnsProvider {
     pub name_servers: Vec<String>,
 }
 
-/// How a DNS provider takes records.
+/// The API for publishing DNS records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DnsKind {
@@ -58,7 +58,7 @@ pub enum DnsKind {
     Rfc2136,
     /// Cloudflare's API.
     Cloudflare,
-    /// An HTTP endpoint of the user's.
+    /// A user-provided HTTP endpoint.
     Hook,
 }
 
@@ -77,9 +77,7 @@ impl DnsProvider {
 /// A TXT value that may be published.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TxtRecord {
-    /// The record's name.
     pub name: String,
-    /// The value.
     pub value: String,
     /// When it was first stored.
     pub created_at: UnixMillis,
@@ -136,7 +134,7 @@ impl Default for Settings {
 #[derive(Debug, Clone, Default)]
 pub struct Domains {
     /// Every project that has or had one.
-    pub projects: Vec<ProjectWorld>,
+    pub projects: Vec<ProjectSnapshot>,
     /// Domains added outside Compose files.
     pub manual: Vec<(ServiceId, Domain)>,
 }
@@ -145,10 +143,8 @@ pub struct Domains {
 #[derive(Debug, Clone, Copy)]
 pub struct Claim<'a> {
     /// The service's project.
-    pub project: &'a ProjectWorld,
-    /// The service.
+    pub project: &'a ProjectSnapshot,
     pub service: &'a Service,
-    /// The domain.
     pub domain: &'a Domain,
     /// Whether it was added outside Compose files.
     pub manual: bool,
@@ -162,15 +158,15 @@ impl Claim<'_> {
 }
 
 impl Domains {
-    /// All claims, for each service those of its current release, of the release being deployed, then manual ones. A domain
-    /// that a deployment gives up stays claimed until the deployment ends, because it may roll back.
+    /// Returns all claims. For each service, the order is: current release, release being deployed, manual domains. A
+    /// domain that a deployment removes stays claimed until the deployment ends, because it may roll back.
     pub fn claims(&self) -> Vec<Claim<'_>> {
         let mut claims = Vec::new();
         for project in &self.projects {
             for service in &project.services {
                 let current = service.current.as_ref().and_then(|id| project.releases.get(id));
                 let next =
-                    project.wanted(service).release.filter(|it| Some(&it.id) != service.current.as_ref());
+                    project.desired(service).release.filter(|it| Some(&it.id) != service.current.as_ref());
                 let declared =
                     current.into_iter().chain(next).flat_map(|it| &it.spec.domains).map(|it| (it, false));
                 let added = self.manual.iter().filter(|(id, _)| *id == service.id).map(|(_, it)| (it, true));
@@ -189,7 +185,6 @@ impl Domains {
 /// A certificate without its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Certificate {
-    /// Its identifier.
     pub id: CertificateId,
     /// Its DNS names.
     pub names: Vec<String>,
@@ -205,7 +200,7 @@ pub struct Certificate {
     pub not_after: UnixMillis,
     /// When it was stored.
     pub created_at: UnixMillis,
-    /// When its CA wants it renewed. Not stored: the leader asks again.
+    /// The renewal time suggested by the CA. Not stored: the leader fetches it again.
     pub suggested_renewal: Option<UnixMillis>,
 }
 

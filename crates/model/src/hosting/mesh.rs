@@ -1,15 +1,14 @@
-//! What is stored about the mesh.
+//! Stored mesh state.
 
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Host, NetworkPlace, Subnet};
+use super::{Host, NetworkPlacement, Subnet};
 
 /// A host with its networks.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MeshHost {
-    /// The host.
     pub host: Host,
     /// The address that it last connected to the server from.
     pub observed_ip: Option<IpAddr>,
@@ -35,7 +34,7 @@ pub struct Segment {
     /// Segments with the same name form one network.
     pub name: String,
     /// Its subnet and owner.
-    pub place: NetworkPlace,
+    pub network: NetworkPlacement,
     /// The /24 that other hosts use for it, if its own subnet is not unique.
     pub alias: Option<Subnet>,
 }

@@ -1,4 +1,4 @@
-//! A project and what belongs to it: services with their releases, and the places of its networks and volumes on hosts.
+//! Projects, their services and releases, and the placement of their networks and volumes on hosts.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,72 +9,60 @@ use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ServiceId,
 use crate::service::{NetworkSpec, ServiceSpec, VolumeSpec};
 use crate::time::UnixMillis;
 
-/// What one set of Compose files describes.
+/// A project, defined by one set of Compose files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Project {
-    /// Its identifier.
     pub id: ProjectId,
-    /// Its name; unique.
+    /// Unique name.
     pub name: String,
     /// Its networks, by name.
     pub networks: Vec<NetworkSpec>,
     /// Its volumes, by name.
     pub volumes: Vec<VolumeSpec>,
-    /// When it was made.
     pub created_at: UnixMillis,
-    /// Counts changes.
+    /// Incremented on each change.
     pub version: u64,
 }
 
-/// A service of a project. What it runs is its current release.
+/// A service of a project.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Service {
-    /// Its identifier.
     pub id: ServiceId,
-    /// Whose it is.
     pub project_id: ProjectId,
     /// Its name in the project.
     pub name: String,
-    /// The release that the last deployment that succeeded left; none: nothing runs.
+    /// The release of the last successful deployment; `None` if nothing runs.
     pub current: Option<ReleaseId>,
-    /// When it was made.
     pub created_at: UnixMillis,
 }
 
-/// What a service runs or ran; never changed after it was made.
+/// An immutable version of a service's specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
-    /// Its identifier.
     pub id: ReleaseId,
-    /// Whose it is.
     pub service_id: ServiceId,
     /// Counts from 1 within the service.
     pub number: u32,
-    /// What it says.
     pub spec: ServiceSpec,
-    /// Which version of each file is meant, by kind and name.
+    /// The version of each referenced file, by kind and name.
     pub files: BTreeMap<(FileKind, String), FileId>,
-    /// SHA-256 of what each replica is: container and files. Releases with the same one have the same replicas.
+    /// SHA-256 of the container specification and files. Releases with the same hash share replicas.
     pub container_hash: String,
-    /// Who made it.
     pub author: String,
-    /// Why.
     pub message: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
-/// What a file of a project is.
+/// The kind of a project file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FileKind {
     /// A secret: sealed in the store, in memory on hosts.
     Secret,
-    /// A configuration.
     Config,
 }
 
 impl FileKind {
-    /// The word in the database.
+    /// Returns the name stored in the database.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Secret => "secret",
@@ -82,20 +70,18 @@ impl FileKind {
         }
     }
 
-    /// The kind of a word.
-    pub fn of(word: &str) -> Option<Self> {
-        [Self::Secret, Self::Config].into_iter().find(|kind| kind.as_str() == word)
+    /// Parses the name stored in the database.
+    pub fn of(name: &str) -> Option<Self> {
+        [Self::Secret, Self::Config].into_iter().find(|kind| kind.as_str() == name)
     }
 }
 
 /// A version of a file of a project, without its content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileVersion {
-    /// Its identifier: another one for each content.
+    /// Differs for each content.
     pub id: FileId,
-    /// Whose it is.
     pub project_id: ProjectId,
-    /// What it is.
     pub kind: FileKind,
     /// Its name in the project.
     pub name: String,
@@ -105,22 +91,20 @@ pub struct FileVersion {
     pub sha256: [u8; 32],
     /// Length of the content in bytes.
     pub size_bytes: u64,
-    /// Who set it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
 /// A block of IPv4 addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subnet {
-    /// Its first address.
+    /// Network address.
     pub base: Ipv4Addr,
-    /// How many leading bits are the same.
+    /// Prefix length in bits.
     pub prefix: u8,
 }
 
-/// A text that is no block of addresses.
+/// Error from parsing an IPv4 CIDR.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid IPv4 CIDR {0:?}; use one like 10.208.0.0/12")]
 pub struct BadSubnet(String);
@@ -148,16 +132,15 @@ impl Subnet {
         ip >= first && ip < first + self.size()
     }
 
-    /// The part of a network that is left to the container engine: it gives addresses of it to containers of others which
-    /// somebody attaches to the network, and never one that a replica is to have. The last quarter; nothing of a block of
-    /// fewer than eight addresses.
-    pub fn for_others(self) -> Option<Self> {
+    /// Returns the range from which the engine assigns addresses to foreign containers attached to the network, so that
+    /// they never take a replica's address. It is the last quarter, or `None` for fewer than eight addresses.
+    pub fn dynamic_range(self) -> Option<Self> {
         let quarter = u32::try_from(self.size() / 4).ok().filter(|size| *size >= 2)?;
         let base = Ipv4Addr::from(self.first().saturating_add(quarter * 3));
         Some(Self { base, prefix: self.prefix + 2 })
     }
 
-    /// The address of the bridge: the first that hosts may have.
+    /// Returns the bridge address: the first usable one.
     pub fn gateway(self) -> Ipv4Addr {
         Ipv4Addr::from(self.first().saturating_add(1))
     }
@@ -182,23 +165,18 @@ impl fmt::Display for Subnet {
     }
 }
 
-/// A network of a project on a host. What an engine knows of it is never changed (R35); whether it is open is a matter of the
-/// firewall and follows from the releases of those that stand in it.
+/// A project's network on one host. Its engine settings are immutable (R35). Whether it is open is enforced by the
+/// firewall, based on the releases attached to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NetworkPlace {
-    /// Its identifier.
+pub struct NetworkPlacement {
     pub id: NetworkId,
-    /// Whose it is.
     pub project_id: ProjectId,
-    /// Where.
     pub host_id: HostId,
-    /// What it is.
     pub spec: NetworkSpec,
-    /// Its addresses.
     pub subnet: Subnet,
 }
 
-impl NetworkPlace {
+impl NetworkPlacement {
     /// The address of its bridge.
     pub fn gateway(&self) -> Ipv4Addr {
         self.spec.gateway.filter(|it| self.subnet.contains(*it)).unwrap_or_else(|| self.subnet.gateway())
@@ -216,33 +194,25 @@ impl NetworkPlace {
     }
 }
 
-/// A volume of a project on a host. It stays when nobody uses it, until a person removes it.
+/// A project's volume on one host. Unused volumes remain until an operator removes them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VolumePlace {
-    /// Its identifier.
+pub struct VolumePlacement {
     pub id: VolumeId,
-    /// Whose it is.
     pub project_id: ProjectId,
-    /// Where.
     pub host_id: HostId,
-    /// What it is.
     pub spec: VolumeSpec,
-    /// Whether a person wants it gone, with all that is in it.
-    pub doomed: bool,
-    /// When it was made.
+    /// Whether an operator requested deletion of the volume and its data.
+    pub pending_deletion: bool,
     pub created_at: UnixMillis,
 }
 
 /// A credential for a registry, without its password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegistryCredential {
-    /// Host and port as they stand in an image reference.
+    /// Host and port, as in an image reference.
     pub registry: String,
-    /// Who pulls.
     pub username: String,
-    /// Who set it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
@@ -251,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subnet_is_read_and_shown_and_knows_its_neighbours() {
+    fn subnet_parses_displays_and_detects_overlap() {
         let subnet: Subnet = "10.208.4.0/24".parse().unwrap();
         assert_eq!(
             (subnet.to_string().as_str(), subnet.gateway()),

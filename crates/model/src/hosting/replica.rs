@@ -1,4 +1,4 @@
-//! A replica as the control plane knows it: what was decided about it, and what its host says.
+//! A replica's desired state and its host's last report.
 
 use std::net::Ipv4Addr;
 
@@ -10,25 +10,19 @@ use crate::time::UnixMillis;
 /// One container that should exist on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replica {
-    /// Its identifier.
     pub id: ReplicaId,
-    /// Of which service.
     pub service_id: ServiceId,
-    /// In which release.
     pub release_id: ReleaseId,
-    /// Where.
     pub host_id: HostId,
     /// Its number within the service, from 1.
     pub number: u32,
-    /// How far its life is.
+    /// Lifecycle phase.
     pub phase: Phase,
-    /// Since when.
+    /// When it entered the phase.
     pub phase_since: UnixMillis,
-    /// Its addresses.
     pub addresses: Vec<Address>,
-    /// When it was made.
     pub created_at: UnixMillis,
-    /// What its host said last.
+    /// The host's last report.
     pub report: Option<ReplicaReport>,
     /// When any field of the report last changed, or its host last connected.
     pub reported_since: Option<UnixMillis>,
@@ -37,14 +31,12 @@ pub struct Replica {
 /// An address of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    /// On which network.
     pub network_id: NetworkId,
-    /// Which.
     pub ip: Ipv4Addr,
 }
 
 states! {
-    /// How far the life of a replica is. It only goes forward.
+    /// A replica's lifecycle phase. Phases only advance.
     ///
     /// ```text
     /// Starting ── ready ──▶ Serving ── replaced, or too many ──▶ Draining ── nobody comes any more ──▶ Removing ──▶ gone
@@ -53,26 +45,27 @@ states! {
     /// Preparing ────────────── failed, or not wanted any more ──────────────────────────────────────────┘
     /// ```
     pub enum Phase {
-        /// Its image and its container are made beside the replica that it replaces; it starts when that one is gone.
+        /// Its image and container are prepared alongside the replica that it replaces. It starts once that one is
+        /// removed.
         Preparing = "preparing",
-        /// It is made and not ready yet: nothing is sent to it.
+        /// Created but not ready; receives no traffic.
         Starting = "starting",
-        /// It was ready.
+        /// It has become ready.
         Serving = "serving",
-        /// It runs, names and ports lead to it no longer.
+        /// Still running, but removed from DNS and port routing.
         Draining = "draining",
-        /// Its host is told to remove it.
+        /// Its host has been asked to remove it.
         Removing = "removing",
     }
 }
 
 impl Replica {
-    /// What its host says that it does.
+    /// Returns the state that its host last reported.
     pub fn state(&self) -> ReplicaState {
         self.report.as_ref().map_or(ReplicaState::Creating, |report| report.state)
     }
 
-    /// Whether it works as far as is known: it runs, and its check, if it has one, is green.
+    /// Whether it was last reported running and, if it has a health check, healthy.
     pub fn is_ready(&self) -> bool {
         self.report.as_ref().is_some_and(|report| {
             report.state == ReplicaState::Running
@@ -83,30 +76,30 @@ impl Replica {
     /// Whether it has exited with 0 and its release counts that as success.
     pub fn is_completed(&self, release: &super::Release) -> bool {
         let exited = |it: &ReplicaReport| it.state == ReplicaState::Exited && it.exit_code == Some(0);
-        // A one-shot replica gets to these phases by completing, whatever becomes of its container afterwards.
+        // A one-shot replica only reaches these phases by completing, regardless of its container's later state.
         let recorded = release.spec.one_shot
             && matches!(self.phase, Phase::Serving | Phase::Draining)
             && !self.is_ready();
         recorded || (release.spec.can_complete() && self.report.as_ref().is_some_and(exited))
     }
 
-    /// Whether it has a check.
-    pub fn is_checked(&self) -> bool {
+    /// Whether it has a health check.
+    pub fn has_health_check(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.health != HealthState::None)
     }
 
-    /// Whether its host has made a container for it, whatever that does.
-    pub fn is_made(&self) -> bool {
+    /// Whether its host has created a container for it, in any state.
+    pub fn has_container(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.container_id.is_some())
     }
 
-    /// Whether it is meant to stay.
-    pub fn stays(&self) -> bool {
-        self.is_coming() || self.phase == Phase::Serving
+    /// Whether it is starting or serving, rather than being retired.
+    pub fn is_active(&self) -> bool {
+        self.is_pending() || self.phase == Phase::Serving
     }
 
-    /// Whether it is on its way and did not serve yet.
-    pub fn is_coming(&self) -> bool {
+    /// Whether it has not served yet.
+    pub fn is_pending(&self) -> bool {
         matches!(self.phase, Phase::Preparing | Phase::Starting)
     }
 }

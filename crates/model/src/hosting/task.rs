@@ -1,4 +1,4 @@
-//! Tasks: builds, job runs, backups and restores, which a host carries out once.
+//! Tasks: builds, job runs, backups and restores, which a host runs once.
 
 use crate::states::TaskState;
 use host_proto::id::{HostId, ReleaseId, TaskId};
@@ -8,46 +8,38 @@ use serde::{Deserialize, Serialize};
 use super::Replica;
 use crate::UnixMillis;
 
-/// One build or run.
+/// A request that one host runs once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Task {
-    /// Its identifier.
     pub id: TaskId,
-    /// What it is.
     pub kind: TaskKind,
     /// The project's name. A build can precede its project.
     pub project: String,
-    /// The service's name.
     pub service: String,
     /// The job's name (empty for an ad hoc command), the volume's name, or the fingerprint of a build.
     pub name: String,
-    /// Where it runs, once that is decided.
+    /// The host that runs it, once scheduled.
     pub host_id: Option<HostId>,
-    /// What never changes about it.
     pub details: TaskDetails,
     /// An operator asked to cancel it.
     pub cancelling: bool,
-    /// Who started it.
     pub created_by: String,
-    /// When it was created.
     pub created_at: UnixMillis,
-    /// When it was handed to its host. Until then it is queued.
+    /// When it was dispatched to its host; `None` while queued.
     pub started_at: Option<UnixMillis>,
-    /// When it ended.
     pub finished_at: Option<UnixMillis>,
-    /// How it ended.
     pub outcome: Option<Outcome>,
     /// The length of its stored log, in bytes.
     pub log_size: u64,
 }
 
-/// What never changes about a task.
+/// A task's immutable parameters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TaskDetails {
     /// How long it may run.
     pub timeout_ms: u64,
-    /// A job's command, instead of the service's.
+    /// Overrides the service's command for a job.
     pub command: Option<Vec<String>>,
     /// The release that a pre-deploy job runs for. Other jobs use the current one.
     pub release_id: Option<ReleaseId>,
@@ -56,7 +48,6 @@ pub struct TaskDetails {
 }
 
 states! {
-    /// What a task is.
     pub enum TaskKind {
         /// An image build.
         Build = "build",
@@ -79,7 +70,7 @@ impl TaskKind {
 }
 
 impl Task {
-    /// The start of an error, up to where it quotes the log of a job, a build or a backup command.
+    /// Strips the quoted output of a job, build or backup command from an error message.
     pub fn without_output(error: &str) -> &str {
         // Each message, and what separates it from the output.
         const QUOTING: [(&str, &str); 4] = [
@@ -100,7 +91,7 @@ impl Task {
         id: TaskId,
         kind: TaskKind,
         [project, service, name]: [&str; 3],
-        by: &str,
+        created_by: &str,
         now: UnixMillis,
     ) -> Self {
         Self {
@@ -112,7 +103,7 @@ impl Task {
             host_id: None,
             details: TaskDetails::default(),
             cancelling: false,
-            created_by: by.to_owned(),
+            created_by: created_by.to_owned(),
             created_at: now,
             started_at: None,
             finished_at: None,
@@ -150,13 +141,12 @@ impl Task {
     }
 }
 
-/// The container of a job run. Its host creates it like a replica, but no name or port leads to it, and only the job's
+/// The container of a job run. The host creates it like a replica, but it has no DNS name or port, and only the job's
 /// request starts it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobContainer {
-    /// Which run.
     pub task_id: TaskId,
-    /// Instead of the service's command.
+    /// Overrides the service's command.
     pub command: Option<Vec<String>>,
     /// Its host, release and addresses. The phase is `Preparing` until the run has ended, then `Removing`.
     pub replica: Replica,

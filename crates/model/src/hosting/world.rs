@@ -1,49 +1,46 @@
-//! A project with all that belongs to it.
+//! A snapshot of a project and everything that belongs to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ReleaseId, ReplicaId, ServiceId};
 
 use super::{
-    Adoption, Deployment, DeploymentState, JobContainer, NetworkPlace, Project, Release, Replica, Service,
-    VolumePlace,
+    Adoption, Deployment, DeploymentState, JobContainer, NetworkPlacement, Project, Release, Replica,
+    Service, VolumePlacement,
 };
 
-/// A project with all that belongs to it: what decisions look at, and what the database reads in one go.
+/// A project and everything that belongs to it, read from the database at once as input to decisions.
 #[derive(Debug, Clone)]
-pub struct ProjectWorld {
-    /// The project.
+pub struct ProjectSnapshot {
     pub project: Project,
     /// Its services, by name.
     pub services: Vec<Service>,
-    /// Releases that are spoken of: current ones, those of the deployment, those of replicas.
+    /// Releases that are current or referenced by the deployment or a replica.
     pub releases: BTreeMap<ReleaseId, Release>,
-    /// Its replicas.
     pub replicas: Vec<Replica>,
     /// The containers of its job runs.
     pub jobs: Vec<JobContainer>,
-    /// The places of its networks.
-    pub networks: Vec<NetworkPlace>,
-    /// The places of its volumes.
-    pub volumes: Vec<VolumePlace>,
-    /// The deployment that is not over.
+    /// Placements of its networks.
+    pub networks: Vec<NetworkPlacement>,
+    /// Placements of its volumes.
+    pub volumes: Vec<VolumePlacement>,
+    /// The deployment in progress.
     pub deployment: Option<Deployment>,
-    /// Set if it was taken over from Docker Compose.
+    /// Set if it was adopted from Docker Compose.
     pub adoption: Option<Adoption>,
 }
 
-/// What a service should run now.
+/// A service's desired release and replica count.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted<'a> {
-    /// Which release; none: nothing.
+pub struct DesiredReplicas<'a> {
+    /// `None` if nothing should run.
     pub release: Option<&'a Release>,
-    /// How many replicas.
     pub count: u32,
 }
 
-impl ProjectWorld {
-    /// What a service should run now: its new release while a deployment goes on, else its current one.
-    pub fn wanted(&self, service: &Service) -> Wanted<'_> {
+impl ProjectSnapshot {
+    /// Returns what a service should run: its new release during a deployment, otherwise its current one.
+    pub fn desired(&self, service: &Service) -> DesiredReplicas<'_> {
         let running = self.deployment.as_ref().filter(|it| it.state == DeploymentState::Running);
         let item = running.and_then(|it| it.items.iter().find(|item| item.service_id == service.id));
         let id = match item {
@@ -51,7 +48,7 @@ impl ProjectWorld {
             None => service.current.as_ref(),
         };
         let release = id.and_then(|id| self.releases.get(id));
-        Wanted { release, count: release.map_or(0, |release| self.replica_count(release)) }
+        DesiredReplicas { release, count: release.map_or(0, |release| self.replica_count(release)) }
     }
 
     /// How many replicas a release should have. For a global service: one for each host that it was placed on.
@@ -60,7 +57,7 @@ impl ProjectWorld {
             return release.spec.scale.count();
         }
         let hosts: BTreeSet<_> =
-            self.replicas_of(&release.service_id).filter(|it| it.stays()).map(|it| &it.host_id).collect();
+            self.replicas_of(&release.service_id).filter(|it| it.is_active()).map(|it| &it.host_id).collect();
         u32::try_from(hosts.len()).unwrap_or(u32::MAX).max(u32::from(!release.spec.is_collector()))
     }
 
@@ -74,7 +71,6 @@ impl ProjectWorld {
         replica.phase == super::Phase::Serving && (replica.is_ready() || self.is_completed(replica))
     }
 
-    /// The replicas of a service.
     pub fn replicas_of<'a>(&'a self, service: &'a ServiceId) -> impl Iterator<Item = &'a Replica> {
         self.replicas.iter().filter(move |replica| replica.service_id == *service)
     }
@@ -84,17 +80,14 @@ impl ProjectWorld {
         self.replicas.iter().chain(self.jobs.iter().map(|it| &it.replica))
     }
 
-    /// The service of a name.
     pub fn service(&self, name: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.name == name)
     }
 
-    /// The service of a replica.
     pub fn service_of(&self, replica: &Replica) -> Option<&Service> {
         self.services.iter().find(|service| service.id == replica.service_id)
     }
 
-    /// The release of a replica.
     pub fn release_of(&self, replica: &Replica) -> Option<&Release> {
         self.releases.get(&replica.release_id)
     }
@@ -106,7 +99,6 @@ impl ProjectWorld {
         replicas.chain(self.volumes.iter().map(|volume| &volume.host_id)).chain(adopted).collect()
     }
 
-    /// The replica with this identifier.
     pub fn replica(&self, id: &ReplicaId) -> Option<&Replica> {
         self.replicas.iter().find(|replica| replica.id == *id)
     }

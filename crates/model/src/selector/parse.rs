@@ -1,20 +1,17 @@
-//! Reads the text of a selector. Errors name the column, counted in characters from 1, so that a console or
-//! a shell can point at it.
+//! The selector parser. Errors carry a one-based character column, so that the console or a shell can point at it.
 
-use super::{InvalidSelector, MAX_TEXT, Requirement, Selector, Test};
+use super::{InvalidSelector, MAX_TEXT, Predicate, Requirement, Selector};
 
-/// Why text is no selector.
+/// A selector syntax error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("column {column}: {reason}")]
 pub struct ParseError {
-    /// Where, in characters from 1.
+    /// One-based, in characters.
     pub column: usize,
-    /// What is wrong there.
     pub reason: String,
 }
 
-/// Whether a character needs no quotes. Everything that the syntax does not use and that is neither space nor
-/// control character.
+/// Whether a character needs no quotes: it is not syntax, whitespace or a control character.
 pub(super) fn is_bare(c: char) -> bool {
     c.is_alphanumeric()
         || (c.is_ascii_punctuation() && !matches!(c, '!' | '=' | ',' | '(' | ')' | '"' | '\'' | '\\'))
@@ -77,37 +74,37 @@ impl Reader<'_> {
             self.bump();
             self.skip_spaces();
             let key = self.word("a key")?;
-            return located(start, Requirement::try_new(key, Test::Missing));
+            return located(start, Requirement::try_new(key, Predicate::Missing));
         }
         let key = self.word("a key")?;
         self.skip_spaces();
-        let test = self.test()?;
-        located(start, Requirement::try_new(key, test))
+        let predicate = self.predicate()?;
+        located(start, Requirement::try_new(key, predicate))
     }
 
-    /// What comes after a key.
-    fn test(&mut self) -> Result<Test, ParseError> {
+    /// Parses the operator and values after a key.
+    fn predicate(&mut self) -> Result<Predicate, ParseError> {
         match self.peek() {
-            None | Some(',') => Ok(Test::Exists),
+            None | Some(',') => Ok(Predicate::Exists),
             Some('=') => {
                 self.bump();
                 if self.peek() == Some('=') {
                     self.bump();
                 }
-                Ok(Test::Is(self.value()?))
+                Ok(Predicate::Is(self.value()?))
             }
             Some('!') => {
                 self.bump();
                 if self.bump() != Some('=') {
                     return Err(ParseError { column: self.column - 1, reason: "expected \"!=\"".to_owned() });
                 }
-                Ok(Test::IsNot(self.value()?))
+                Ok(Predicate::IsNot(self.value()?))
             }
-            Some(c) => self.list_test(c),
+            Some(c) => self.list_predicate(c),
         }
     }
 
-    fn list_test(&mut self, found: char) -> Result<Test, ParseError> {
+    fn list_predicate(&mut self, found: char) -> Result<Predicate, ParseError> {
         let expected = "expected =, ==, !=, in, notin or a comma";
         if !is_bare(found) {
             return Err(self.error(format!("{expected}, found {found:?}")));
@@ -115,8 +112,8 @@ impl Reader<'_> {
         let column = self.column;
         let operator = self.word("an operator")?;
         match operator.as_str() {
-            "in" => Ok(Test::In(self.list()?)),
-            "notin" => Ok(Test::NotIn(self.list()?)),
+            "in" => Ok(Predicate::In(self.list()?)),
+            "notin" => Ok(Predicate::NotIn(self.list()?)),
             _ => Err(ParseError { column, reason: format!("{expected}, found {operator:?}") }),
         }
     }
@@ -144,7 +141,7 @@ impl Reader<'_> {
         }
     }
 
-    /// A value after an operator; nothing is the empty text, as in Kubernetes.
+    /// Parses the value after an operator. A missing value is the empty string, as in Kubernetes.
     fn value(&mut self) -> Result<String, ParseError> {
         self.skip_spaces();
         match self.peek() {
@@ -153,7 +150,7 @@ impl Reader<'_> {
         }
     }
 
-    fn word(&mut self, what: &str) -> Result<String, ParseError> {
+    fn word(&mut self, expected: &str) -> Result<String, ParseError> {
         match self.peek() {
             Some(quote @ ('"' | '\'')) => self.quoted(quote),
             Some(c) if is_bare(c) => {
@@ -164,8 +161,8 @@ impl Reader<'_> {
                 }
                 Ok(word)
             }
-            Some(c) => Err(self.error(format!("expected {what}, found {c:?}"))),
-            None => Err(self.error(format!("expected {what}, found end of input"))),
+            Some(c) => Err(self.error(format!("expected {expected}, found {c:?}"))),
+            None => Err(self.error(format!("expected {expected}, found end of input"))),
         }
     }
 

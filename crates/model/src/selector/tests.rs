@@ -1,4 +1,4 @@
-//! Selectors: what text means, what errors point at, and that text and tree are the same thing.
+//! Tests for selector matching, error columns and round-tripping.
 
 use proptest::prelude::*;
 
@@ -72,7 +72,7 @@ fn a_label_is_one_more_value_of_its_key() {
 }
 
 #[test]
-fn no_requirement_is_everything() {
+fn empty_selector_matches_everything() {
     check("", true);
     check("  ", true);
     assert!(Selector::parse(" ").unwrap().is_everything());
@@ -96,7 +96,7 @@ fn an_error_points_to_the_column() {
     assert!(error(&vec!["a"; 40].join(",")).contains("more than 32 requirements"));
 }
 
-/// Words with every character that could upset the syntax.
+/// Words that include every character with a syntactic meaning.
 fn word() -> impl Strategy<Value = String> {
     prop_oneof![
         "[a-z][a-z0-9._/-]{0,8}",
@@ -107,32 +107,32 @@ fn word() -> impl Strategy<Value = String> {
     ]
 }
 
-fn test() -> impl Strategy<Value = Test> {
+fn any_predicate() -> impl Strategy<Value = Predicate> {
     prop_oneof![
-        word().prop_map(Test::Is),
-        word().prop_map(Test::IsNot),
-        prop::collection::vec(word(), 1..4).prop_map(Test::In),
-        prop::collection::vec(word(), 1..4).prop_map(Test::NotIn),
-        Just(Test::Exists),
-        Just(Test::Missing),
+        word().prop_map(Predicate::Is),
+        word().prop_map(Predicate::IsNot),
+        prop::collection::vec(word(), 1..4).prop_map(Predicate::In),
+        prop::collection::vec(word(), 1..4).prop_map(Predicate::NotIn),
+        Just(Predicate::Exists),
+        Just(Predicate::Missing),
     ]
 }
 
 fn selector() -> impl Strategy<Value = Selector> {
     let key = word().prop_filter("a key is not empty", |key| !key.is_empty());
-    let requirement = (key, test()).prop_map(|(key, test)| Requirement::try_new(key, test).unwrap());
+    let requirement = (key, any_predicate()).prop_map(|(key, test)| Requirement::try_new(key, test).unwrap());
     prop::collection::vec(requirement, 0..5).prop_map(|all| Selector::try_new(all).unwrap())
 }
 
 proptest! {
     #[test]
-    fn the_text_of_a_selector_reads_back_to_the_same_selector(selector in selector()) {
+    fn selector_round_trips_through_text(selector in selector()) {
         let text = selector.to_string();
         prop_assert_eq!(Selector::parse(&text), Ok(selector), "{}", text);
     }
 
     #[test]
-    fn any_text_is_a_selector_or_an_error_within_the_text(text in "[a-c=!,() \"'\\\\é]{0,24}") {
+    fn any_input_yields_a_selector_or_an_in_range_error(text in "[a-c=!,() \"'\\\\é]{0,24}") {
         match Selector::parse(&text) {
             Ok(selector) => prop_assert_eq!(Selector::parse(&selector.to_string()), Ok(selector)),
             Err(error) => prop_assert!((1..=text.chars().count() + 1).contains(&error.column), "{}", error),

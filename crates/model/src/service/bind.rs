@@ -7,7 +7,7 @@ use super::{Mount, MountSource};
 
 /// The volume for paths that containers can write to. Like any volume, it lives on one host.
 pub const DATA_VOLUME: &str = "project.data";
-/// The volume for uploads that are only read. Every host that needs it has a copy.
+/// The volume for read-only uploads. Every host that needs it has a copy.
 pub const UPLOAD_VOLUME: &str = "project.uploads";
 
 /// An uploaded file or directory: a tar archive in the blob store.
@@ -19,7 +19,8 @@ pub struct Archive {
     pub files: u64,
     /// Their total size.
     pub size_bytes: u64,
-    /// Whether it is one text file. That is taken for configuration, which two replicas can share during an update.
+    /// Whether it is a single text file. Such a file is treated as configuration, which two replicas can share during
+    /// an update.
     pub text_file: bool,
 }
 
@@ -42,7 +43,7 @@ pub fn is_bind_volume(name: &str) -> bool {
     name == DATA_VOLUME || name == UPLOAD_VOLUME
 }
 
-/// Where a relative path lies in the volume: `./a` at `project/a`, `../../a` at `parent2/a`.
+/// Maps a relative path into the volume: `./a` to `project/a`, `../../a` to `parent2/a`.
 pub fn subpath(relative: &str) -> String {
     let (mut levels, mut parts) = (0, Vec::new());
     for part in relative.split('/') {
@@ -77,13 +78,13 @@ mod tests {
 
     #[test]
     fn spellings_of_a_path_share_a_subpath_inside_the_volume() {
-        for (written, inside, shown) in [
+        for (input, in_volume, normalized) in [
             ("./", "project", "."),
             ("./a//b/../c/", "project/a/c", "./a/c"),
             ("a/../../../b", "parent2/b", "../../b"),
             ("..", "parent1", ".."),
         ] {
-            assert_eq!((subpath(written).as_str(), relative_path(inside).as_str()), (inside, shown));
+            assert_eq!((subpath(input).as_str(), relative_path(in_volume).as_str()), (in_volume, normalized));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Canary releases: what a service asks for, and how far a deployment has got.
+//! Canary settings of a service, and canary progress of a deployment.
 
 use host_proto::canary::Comparison;
 use serde::{Deserialize, Serialize};
@@ -12,17 +12,17 @@ pub use crate::assignment::strategy::{Approval, MAX_SOAK, MAX_STAGES};
 pub struct CanarySpec {
     /// Increasing percentages of requests, each below 100.
     pub stages: Vec<u8>,
-    /// The shortest duration of a stage.
+    /// Minimum duration of a stage.
     pub soak_ms: u64,
     /// After which stages an operator must approve.
     pub approval: Approval,
-    /// The requests that each release needs in a stage.
+    /// Minimum number of requests per release in a stage.
     pub min_requests: u64,
     /// By how much the error rate may rise, in hundredths of a percentage point.
     pub max_error_increase: u32,
     /// By how much the p95 latency may rise, in hundredths of a percent.
     pub max_latency_increase: u32,
-    /// What follows a soak with too few requests.
+    /// Action after a soak with too few requests.
     pub on_low_traffic: LowTraffic,
     /// Whether a client address always gets the same release.
     pub sticky: bool,
@@ -44,7 +44,7 @@ impl Default for CanarySpec {
 }
 
 stored_states! {
-    /// What follows a soak with too few requests to judge.
+    /// Action after a soak with too few requests to evaluate.
     pub enum LowTraffic {
         /// The stage lasts until there are enough, or an operator approves.
         Wait = "wait",
@@ -56,11 +56,11 @@ stored_states! {
     pub enum StageState {
         Pending = "pending",
         Soaking = "soaking",
-        /// It has soaked, with too few requests to judge.
+        /// The soak ended with too few requests to evaluate.
         LowTraffic = "too little traffic",
         AwaitingApproval = "awaiting approval",
         Passed = "passed",
-        /// It ended with too few requests to judge.
+        /// The stage ended with too few requests to evaluate.
         Unjudged = "not judged",
         Failed = "failed",
         /// The deployment ended first.
@@ -70,12 +70,12 @@ stored_states! {
 
 impl StageState {
     /// Whether an operator can end the stage.
-    pub const fn takes_approval(self) -> bool {
+    pub const fn accepts_approval(self) -> bool {
         matches!(self, Self::LowTraffic | Self::AwaitingApproval)
     }
 
     /// Whether it has a result.
-    pub const fn is_over(self) -> bool {
+    pub const fn is_finished(self) -> bool {
         matches!(self, Self::Passed | Self::Unjudged | Self::Failed | Self::Cancelled)
     }
 }
@@ -85,13 +85,11 @@ impl StageState {
 pub struct Stage {
     /// The new release's share of requests.
     pub percent: u8,
-    /// Its state.
     pub state: StageState,
-    /// When it began.
     pub started_at: Option<UnixMillis>,
-    /// Who let the deployment go on.
+    /// Who approved the stage.
     pub approved_by: Option<String>,
-    /// Its requests when the state last changed.
+    /// Request statistics at the last state change.
     pub traffic: Comparison,
 }
 

@@ -6,23 +6,25 @@ pub use host_proto::desired::Domain;
 
 use super::{Protocol, ServiceSpec};
 
-/// Most domains of one service.
+/// Maximum number of domains per service.
 pub const MAX_DOMAINS: usize = 100;
 const MAX_TIMEOUT_MS: u64 = 24 * 3_600_000;
 
-/// Reads `NAME` or `NAME/PATH` into a domain with default options.
+/// Parses `NAME` or `NAME/PATH` into a domain with default options.
 ///
 /// # Errors
-/// What is wrong with the text.
+/// Returns a message if the name or path is invalid.
 pub fn parse(text: &str) -> Result<Domain, String> {
-    let invalid =
-        |why: &str| Err(format!("invalid domain {:?}: {why}", text.chars().take(80).collect::<String>()));
+    let invalid = |reason: &str| {
+        Err(format!("invalid domain {:?}: {reason}", text.chars().take(80).collect::<String>()))
+    };
     let (name, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let (name, path) =
         (name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase(), path.trim_end_matches('/'));
     let mut labels = name.strip_prefix("*.").unwrap_or(&name).split('.');
-    let is_label = |it: &str| (1..=63).contains(&it.len()) && made_of(it, b"-") && it.trim_matches('-') == it;
-    let is_segment = |it: &str| !matches!(it, "" | "." | "..") && made_of(it, b"-._~@");
+    let is_label =
+        |it: &str| (1..=63).contains(&it.len()) && is_alphanumeric_or(it, b"-") && it.trim_matches('-') == it;
+    let is_segment = |it: &str| !matches!(it, "" | "." | "..") && is_alphanumeric_or(it, b"-._~@");
     if name.contains(':') {
         invalid("leave out the scheme and port; the container port is a separate option")
     } else if !name.is_ascii() {
@@ -38,14 +40,14 @@ pub fn parse(text: &str) -> Result<Domain, String> {
     }
 }
 
-fn made_of(text: &str, punctuation: &[u8]) -> bool {
+fn is_alphanumeric_or(text: &str, punctuation: &[u8]) -> bool {
     text.bytes().all(|it| it.is_ascii_alphanumeric() || punctuation.contains(&it))
 }
 
-/// Reads a protocol name; whether it is h2c.
+/// Parses a protocol name and returns whether it is h2c.
 ///
 /// # Errors
-/// When it is unknown.
+/// Returns a message if the protocol is unknown.
 pub fn is_h2c(protocol: &str) -> Result<bool, String> {
     match protocol {
         "http" => Ok(false),

@@ -25,7 +25,7 @@ impl fmt::Display for HostAccess {
 }
 
 impl ServiceSpec {
-    /// Everything in it that needs host access.
+    /// Returns every setting that needs host access.
     pub fn needed_host_access(&self) -> Vec<HostAccess> {
         let mut needs = Vec::new();
         for mount in &self.container.mounts {

@@ -1,19 +1,19 @@
-//! The name of an image: `registry/repository:tag@digest`. It is read as engines read it and kept in full, so that
-//! `nginx` and `docker.io/library/nginx:latest` are one image.
+//! Image references: `registry/repository:tag@digest`. They are parsed as Docker does and stored in normalized form, so
+//! that `nginx` equals `docker.io/library/nginx:latest`.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The registry of names without one.
+/// The registry for references that name none.
 pub const DEFAULT_REGISTRY: &str = "docker.io";
 const DEFAULT_TAG: &str = "latest";
-/// What a registry and a repository may have together, in bytes.
+/// Maximum combined length of registry and repository, in bytes.
 const MAX_NAME: usize = 255;
 const MAX_TAG: usize = 128;
 
-/// The name of an image.
+/// A normalized image reference.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ImageRef {
@@ -23,7 +23,7 @@ pub struct ImageRef {
     digest: Option<String>,
 }
 
-/// When an image is fetched.
+/// Image pull policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pull {
@@ -36,25 +36,20 @@ pub enum Pull {
     Never,
 }
 
-/// Why a text names no image.
+/// Error from parsing an image reference.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidImage {
-    /// Nothing.
     #[error("an image must not be empty")]
     Empty,
-    /// The repository breaks the rule.
     #[error(
         "invalid repository {0:?}; each path component must be lowercase letters and digits, separated by \
          one dot, one or two underscores, or hyphens"
     )]
     Repository(String),
-    /// The registry breaks the rule.
     #[error("invalid registry {0:?}; use a hostname or IP address with an optional :port")]
     Registry(String),
-    /// The tag breaks the rule.
     #[error("invalid tag {0:?}; use up to {MAX_TAG} letters, digits and _ . -, not starting with . or -")]
     Tag(String),
-    /// The digest breaks the rule.
     #[error("invalid digest {0:?}; use sha256: and 64 lowercase hexadecimal digits")]
     Digest(String),
     /// Registry and repository are too long.
@@ -83,13 +78,13 @@ impl ImageRef {
         self.digest.as_deref()
     }
 
-    /// The same image held at a digest.
+    /// Returns the same image pinned to a digest.
     pub fn with_digest(mut self, digest: &str) -> Result<Self, InvalidImage> {
         self.digest = Some(checked_digest(digest)?.to_owned());
         Ok(self)
     }
 
-    /// As people write it: without what every engine adds.
+    /// Returns the short form, without the default registry, `library/` and `latest`.
     pub fn short(&self) -> String {
         let mut text = String::new();
         if self.registry == DEFAULT_REGISTRY {
@@ -124,12 +119,12 @@ impl FromStr for ImageRef {
             None => (path, None),
         };
         if !path.split('/').all(is_component) || is_hex(path, 64) {
-            return Err(InvalidImage::Repository(shortened(path)));
+            return Err(InvalidImage::Repository(truncated(path)));
         }
         let registry = match registry {
             None | Some("index.docker.io") => DEFAULT_REGISTRY,
             Some(registry) if is_registry(registry) => registry,
-            Some(registry) => return Err(InvalidImage::Registry(shortened(registry))),
+            Some(registry) => return Err(InvalidImage::Registry(truncated(registry))),
         };
         let is_official = registry == DEFAULT_REGISTRY && !path.contains('/');
         let repository = if is_official { format!("library/{path}") } else { path.to_owned() };
@@ -155,7 +150,7 @@ impl From<ImageRef> for String {
     }
 }
 
-/// In full.
+/// Formats the fully qualified reference.
 impl fmt::Display for ImageRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { registry, repository, tag, digest } = self;
@@ -184,7 +179,7 @@ fn split_registry(text: &str) -> (Option<&str>, &str) {
     }
 }
 
-/// Whether a text is the name of a registry: a host, or an IPv6 address in brackets, with a port or without.
+/// Whether `text` is a registry: a host or bracketed IPv6 address, with an optional port.
 pub fn is_registry(text: &str) -> bool {
     if let Some(rest) = text.strip_prefix('[') {
         let Some((address, port)) = rest.split_once(']') else { return false };
@@ -205,16 +200,16 @@ fn is_port(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
-/// A part of a repository: runs of letters and digits with `.`, `_`, `__` or dashes between them.
+/// Whether `text` is a repository path component: letters and digits separated by `.`, `_`, `__` or dashes.
 fn is_component(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let marks: Vec<&str> = text.split(|c: char| c.is_ascii() && is_plain(c as u8)).collect();
-    let [first, middle @ .., last] = marks.as_slice() else { return false };
-    let is_mark = |mark: &&str| {
-        matches!(*mark, "" | "." | "_" | "__")
-            || (mark.len() < MAX_NAME && mark.bytes().all(|byte| byte == b'-'))
+    let separators: Vec<&str> = text.split(|c: char| c.is_ascii() && is_plain(c as u8)).collect();
+    let [first, middle @ .., last] = separators.as_slice() else { return false };
+    let is_separator = |separator: &&str| {
+        matches!(*separator, "" | "." | "_" | "__")
+            || (separator.len() < MAX_NAME && separator.bytes().all(|byte| byte == b'-'))
     };
-    first.is_empty() && last.is_empty() && middle.iter().all(is_mark)
+    first.is_empty() && last.is_empty() && middle.iter().all(is_separator)
 }
 
 fn checked_tag(tag: &str) -> Result<&str, InvalidImage> {
@@ -222,20 +217,20 @@ fn checked_tag(tag: &str) -> Result<&str, InvalidImage> {
     let is_tag = tag.len() <= MAX_TAG
         && tag.bytes().next().is_some_and(is_word)
         && tag.bytes().all(|byte| is_word(byte) || matches!(byte, b'.' | b'-'));
-    if is_tag { Ok(tag) } else { Err(InvalidImage::Tag(shortened(tag))) }
+    if is_tag { Ok(tag) } else { Err(InvalidImage::Tag(truncated(tag))) }
 }
 
 fn checked_digest(digest: &str) -> Result<&str, InvalidImage> {
     let is_digest = digest.strip_prefix("sha256:").is_some_and(|hex| is_hex(hex, 64))
         || digest.strip_prefix("sha512:").is_some_and(|hex| is_hex(hex, 128));
-    if is_digest { Ok(digest) } else { Err(InvalidImage::Digest(shortened(digest))) }
+    if is_digest { Ok(digest) } else { Err(InvalidImage::Digest(truncated(digest))) }
 }
 
 fn is_hex(text: &str, length: usize) -> bool {
     text.len() == length && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-fn shortened(text: &str) -> String {
+fn truncated(text: &str) -> String {
     text.chars().take(80).collect()
 }
 
@@ -248,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_read_as_engines_read_them() {
+    fn references_are_normalized_like_docker() {
         let digest = format!("sha256:{}", "a".repeat(64));
         for (text, name) in [
             ("nginx", "docker.io/library/nginx:latest"),
@@ -270,10 +265,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_refused() {
+    fn invalid_references_are_rejected() {
         use InvalidImage as I;
-        let of = |text: &str| text.parse::<ImageRef>().unwrap_err();
-        assert_eq!(of(""), I::Empty);
+        let error_of = |text: &str| text.parse::<ImageRef>().unwrap_err();
+        assert_eq!(error_of(""), I::Empty);
         for (text, part) in [
             ("Nginx", "Nginx"),
             ("a//b", "a//b"),
@@ -287,21 +282,21 @@ mod tests {
             ("https://a.example/b", "/a.example/b"),
             ("é", "é"),
         ] {
-            assert_eq!(of(text), I::Repository(part.to_owned()), "{text}");
+            assert_eq!(error_of(text), I::Repository(part.to_owned()), "{text}");
         }
-        assert_eq!(of(&"a".repeat(64)), I::Repository("a".repeat(64)));
-        assert_eq!(of("a.example:port/b"), I::Registry("a.example:port".to_owned()));
-        assert_eq!(of("a.example:99999/b"), I::Registry("a.example:99999".to_owned()));
-        assert_eq!(of("-a.example/b"), I::Registry("-a.example".to_owned()));
-        assert_eq!(of("a:-x"), I::Tag("-x".to_owned()));
-        assert_eq!(of("a:"), I::Tag(String::new()));
-        assert_eq!(of(&format!("a:{}", "b".repeat(129))), I::Tag("b".repeat(80)));
-        assert_eq!(of("a@sha256:abc"), I::Digest("sha256:abc".to_owned()));
-        assert_eq!(of(&format!("a/{}", "b".repeat(250))), I::TooLong);
+        assert_eq!(error_of(&"a".repeat(64)), I::Repository("a".repeat(64)));
+        assert_eq!(error_of("a.example:port/b"), I::Registry("a.example:port".to_owned()));
+        assert_eq!(error_of("a.example:99999/b"), I::Registry("a.example:99999".to_owned()));
+        assert_eq!(error_of("-a.example/b"), I::Registry("-a.example".to_owned()));
+        assert_eq!(error_of("a:-x"), I::Tag("-x".to_owned()));
+        assert_eq!(error_of("a:"), I::Tag(String::new()));
+        assert_eq!(error_of(&format!("a:{}", "b".repeat(129))), I::Tag("b".repeat(80)));
+        assert_eq!(error_of("a@sha256:abc"), I::Digest("sha256:abc".to_owned()));
+        assert_eq!(error_of(&format!("a/{}", "b".repeat(250))), I::TooLong);
     }
 
     #[test]
-    fn a_short_name_reads_back_to_the_same_image() {
+    fn short_form_round_trips() {
         let digest = format!("sha256:{}", "b".repeat(64));
         for (text, short) in [
             ("nginx:latest", "nginx".to_owned()),
@@ -313,8 +308,8 @@ mod tests {
             assert_eq!(image.short(), short);
             assert_eq!(short.parse(), Ok(image));
         }
-        let held = "nginx:1".parse::<ImageRef>().unwrap().with_digest(&digest).unwrap();
-        assert_eq!((held.tag(), held.digest()), (Some("1"), Some(digest.as_str())));
-        assert_eq!((held.registry(), held.repository()), ("docker.io", "library/nginx"));
+        let pinned = "nginx:1".parse::<ImageRef>().unwrap().with_digest(&digest).unwrap();
+        assert_eq!((pinned.tag(), pinned.digest()), (Some("1"), Some(digest.as_str())));
+        assert_eq!((pinned.registry(), pinned.repository()), ("docker.io", "library/nginx"));
     }
 }

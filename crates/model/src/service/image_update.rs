@@ -1,4 +1,4 @@
-//! Image updates: what a service wants when its tag moves, and whether it has moved.
+//! Image update policy, and detection of tags that point to a new digest.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::hosting::Release;
 
 /// Docker Hub counts each check as a pull.
 pub const DEFAULT_INTERVAL_MS: u64 = 6 * 3_600_000;
-/// The longest wait after a check that failed.
+/// Maximum delay before retrying a failed check.
 const RETRY_MS: u64 = 15 * 60_000;
 
 /// `x-muster.image_updates`.
@@ -52,16 +52,15 @@ stored_states! {
 pub struct Check {
     /// The image with its tag.
     pub image: String,
-    /// The digest, or why there is none.
-    pub found: Result<String, String>,
+    /// The digest, or the lookup error.
+    pub result: Result<String, String>,
     /// When the lookup began.
     pub at: UnixMillis,
 }
 
-/// A release with what is known of its tag.
+/// A release with the latest check of its tag.
 #[derive(Debug, Clone, Copy)]
 pub struct Tracked<'a> {
-    /// The release.
     pub release: &'a Release,
     /// The latest check, unless it predates the release, which may have pulled something newer.
     pub check: Option<&'a Check>,
@@ -81,16 +80,15 @@ impl<'a> Tracked<'a> {
 
     /// The digest that the tag has moved to.
     pub fn available(&self) -> Option<&'a String> {
-        let (found, running) = (self.check?.found.as_ref().ok()?, self.running()?);
+        let (found, running) = (self.check?.result.as_ref().ok()?, self.running()?);
         (found != running).then_some(found)
     }
 
-    /// Its state.
     pub fn state(&self) -> State {
         match self.check {
             _ if self.running().is_none() => State::Untracked,
             None => State::Unchecked,
-            Some(Check { found: Err(_), .. }) => State::Failed,
+            Some(Check { result: Err(_), .. }) => State::Failed,
             Some(_) if self.available().is_some() => State::Available,
             Some(_) => State::Current,
         }
@@ -101,7 +99,7 @@ impl<'a> Tracked<'a> {
         let ImageUpdates { action, interval_ms, .. } = self.release.spec.image_updates;
         let interval = interval_ms.unwrap_or(DEFAULT_INTERVAL_MS);
         let wait = |check: &Check| {
-            Duration::from_millis(if check.found.is_ok() { interval } else { interval.min(RETRY_MS) })
+            Duration::from_millis(if check.result.is_ok() { interval } else { interval.min(RETRY_MS) })
         };
         action != Action::Off && self.check.is_none_or(|it| now >= it.at.after(wait(it)))
     }

@@ -4,15 +4,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::schedule::Schedule;
 
-/// How long a job may run unless it says otherwise.
+/// Default job timeout.
 pub const DEFAULT_TIMEOUT_MS: u64 = 3_600_000;
-/// The longest timeout of a job: a week.
+/// Maximum job timeout: one week.
 pub const MAX_TIMEOUT_MS: u64 = 7 * 24 * 3_600_000;
 
 /// A job, as a release stores it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
-    /// Instead of the service's command.
+    /// Overrides the service's command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Vec<String>>,
     /// How long a run may take.
@@ -29,7 +29,7 @@ pub struct JobSpec {
     /// What happens when a run is due before the last one has ended.
     #[serde(default)]
     pub overlap: Overlap,
-    /// Whether the latest run that was missed while the server was down is made up for.
+    /// Whether to run the latest occurrence that was missed while the server was down.
     pub catch_up: bool,
 }
 

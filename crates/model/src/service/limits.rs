@@ -1,64 +1,59 @@
-//! What a replica may use and do, and how it ends.
+//! Resource limits, security options, and restart and stop policies of a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// How much of the host a replica may use. None: no limit.
+/// Resource limits of a replica. `None` means unlimited.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Resources {
-    /// Thousandths of a processor.
+    /// CPU limit in millicores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_millis: Option<u64>,
-    /// Memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
-    /// Memory and swap together; not below the memory.
+    /// Memory plus swap; at least `memory_bytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_swap_bytes: Option<u64>,
     /// Processes and threads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pids: Option<u32>,
-    /// Size of `/dev/shm`; none: what the engine gives, which is 64 MiB.
+    /// Size of `/dev/shm`; defaults to the engine's 64 MiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shm_bytes: Option<u64>,
 }
 
-/// A limit of processes. -1: none.
+/// A process resource limit; -1 means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ulimit {
-    /// What holds.
     pub soft: i64,
-    /// How far the process may raise it.
     pub hard: i64,
 }
 
-/// What happens when a replica exits.
+/// Restart policy of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(tag = "policy", rename_all = "snake_case")]
 pub enum Restart {
-    /// It is started again.
     #[default]
     Always,
-    /// It is started again unless it exited with 0 by itself. A stop or a reboot does not complete it.
+    /// Restart unless it exited with 0 on its own. A stop or a reboot does not complete it.
     UnlessCompleted,
-    /// It is started again unless it exited with 0.
+    /// Restart unless it exited with 0.
     OnFailure {
-        /// So often at most; none: always.
+        /// `None` means unlimited.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         max_retries: Option<u32>,
     },
-    /// Nothing.
     Never,
 }
 
 /// How a replica is stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop {
-    /// The first signal, such as `SIGTERM`; none: what the image says.
+    /// Stop signal, such as `SIGTERM`; defaults to the image's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signal: Option<String>,
-    /// After that long it is killed.
+    /// Time before it is killed.
     pub grace_ms: u64,
 }
 
@@ -68,30 +63,30 @@ impl Default for Stop {
     }
 }
 
-/// How much of a replica's output its host keeps. None: what the host keeps anyway.
+/// Log retention of a replica. `None` uses the host's default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Logging {
-    /// The size of one file.
+    /// Maximum size of one file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_size_bytes: Option<u64>,
-    /// How many files, the one that is written included.
+    /// Maximum number of files, including the active one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_files: Option<u32>,
 }
 
-/// What a replica may do.
+/// Security options of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Security {
-    /// Capabilities that are given, in upper case without `CAP_`; `ALL` too.
+    /// Capabilities to add, in uppercase without `CAP_`, or `ALL`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub cap_add: BTreeSet<String>,
-    /// Capabilities that are taken away.
+    /// Capabilities to drop.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub cap_drop: BTreeSet<String>,
-    /// Whether the image's files can only be read.
+    /// Whether the root filesystem is read-only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only_root: bool,
-    /// Whether programs cannot gain rights, through setuid for instance.
+    /// Whether processes are prevented from gaining privileges, for example through setuid.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_new_privileges: bool,
     /// Kernel settings of the container's own namespaces.

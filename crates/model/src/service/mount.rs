@@ -1,15 +1,13 @@
-//! What is mounted into a replica: volumes, paths of the host, memory, and files with secrets or configurations.
+//! Replica mounts: volumes, host paths, tmpfs, secrets and configs.
 
 use serde::{Deserialize, Serialize};
 
-/// One mount.
+/// A container mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
     /// The path in the container, absolute and without `.` and `..`.
     pub target: String,
-    /// What is there.
     pub source: MountSource,
-    /// Whether the replica may only read it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
     /// For a volume: only this relative path of it, without `.` and `..`.
@@ -27,7 +25,7 @@ impl Mount {
     }
 }
 
-/// What a mount shows.
+/// The source of a mount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum MountSource {
@@ -35,24 +33,24 @@ pub enum MountSource {
     Volume {
         /// Its name in the project.
         volume: String,
-        /// Whether an empty volume stays empty, instead of getting what the image has at the target.
+        /// Whether to skip populating an empty volume from the image.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         no_copy: bool,
     },
-    /// A path of the host, only where the host allows it.
+    /// A host path, which the host must allow.
     HostPath {
         /// Absolute, without `.` and `..`.
         path: String,
-        /// Whether a missing directory is made.
+        /// Whether to create a missing directory.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         create: bool,
     },
-    /// Memory that goes with the replica.
+    /// An in-memory filesystem, discarded with the replica.
     Tmpfs {
-        /// How much; without one half of the host's memory.
+        /// Defaults to half of the host's memory.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         size_bytes: Option<u64>,
-        /// Permission bits; without them 0o1777.
+        /// Permission bits; defaults to 0o1777.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         mode: Option<u32>,
     },
@@ -60,7 +58,6 @@ pub enum MountSource {
     Secret {
         /// Its name in the project.
         secret: String,
-        /// Whose it is.
         #[serde(default)]
         access: FileAccess,
     },
@@ -68,25 +65,22 @@ pub enum MountSource {
     Config {
         /// Its name in the project.
         config: String,
-        /// Whose it is.
         #[serde(default)]
         access: FileAccess,
     },
 }
 
-/// Whose a file is in the container.
+/// Owner and mode of a file in the container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileAccess {
-    /// User.
     pub uid: u32,
-    /// Group.
     pub gid: u32,
     /// Permission bits.
     pub mode: u32,
 }
 
 impl Default for FileAccess {
-    /// Root's, and everybody in the container reads it, as Compose has it: containers seldom run as the owner.
+    /// Owned by root and world-readable, as in Compose: containers rarely run as the owner.
     fn default() -> Self {
         Self { uid: 0, gid: 0, mode: 0o444 }
     }

@@ -1,16 +1,16 @@
-//! How replicas are reached: networks of the project and ports of the host. Addresses are the server's to give.
+//! Network attachments and published ports of a service. The server assigns addresses.
 
 use std::fmt;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// A network that replicas are on.
+/// A service's attachment to a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attachment {
     /// Its name in the project.
     pub network: String,
-    /// Further names of the service on this network, in order of the alphabet.
+    /// Additional DNS names on this network, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
     /// A fixed address in the subnet of the network.
@@ -18,29 +18,26 @@ pub struct Attachment {
     pub ipv4_address: Option<std::net::Ipv4Addr>,
 }
 
-/// A port of the host that leads to the replicas.
+/// A published host port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, PartialOrd, Ord)]
 pub struct Port {
     /// The host's port. 0 asks the server to choose one; a stored release never has 0.
     pub host: u16,
     /// The container's port, from 1.
     pub container: u16,
-    /// TCP or UDP.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub protocol: Protocol,
-    /// The host's address; none: all of them.
+    /// The host address to bind; `None` for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_ip: Option<IpAddr>,
 }
 
-/// TCP or UDP.
+/// Transport protocol of a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize, PartialOrd, Ord)]
 #[serde(rename_all = "snake_case")]
 pub enum Protocol {
-    /// TCP.
     #[default]
     Tcp,
-    /// UDP.
     Udp,
 }
 
@@ -53,27 +50,24 @@ impl From<Protocol> for host_proto::desired::Protocol {
     }
 }
 
-/// A name in the container's hosts file.
+/// An entry in the container's `/etc/hosts`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, PartialOrd, Ord)]
 pub struct ExtraHost {
-    /// The name.
     pub name: String,
-    /// Where it leads.
     pub address: HostAddress,
 }
 
-/// Where a name in the hosts file leads.
+/// The address of an `/etc/hosts` entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, PartialOrd, Ord)]
 #[serde(rename_all = "snake_case")]
 pub enum HostAddress {
-    /// To this address.
     Ip(IpAddr),
-    /// To the host that the replica is on.
+    /// The replica's host (`host-gateway`).
     Gateway,
 }
 
 impl Port {
-    /// Whether one host cannot have both.
+    /// Whether both ports cannot be published on the same host.
     pub fn collides(&self, other: &Self) -> bool {
         let any = |ip: Option<IpAddr>| ip.is_none_or(|ip| ip.is_unspecified());
         self.host != 0

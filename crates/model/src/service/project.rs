@@ -1,5 +1,5 @@
-//! What the services of a project share: networks and volumes, and what a release has to know of them. Secrets and
-//! configurations are named by mounts and kept by whoever stores them.
+//! Networks and volumes shared by a project's services, and the copy of their definitions in a release. Secrets and
+//! configs are referenced by mounts and stored separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ pub const DEFAULT_NETWORK: &str = "default";
 pub struct NetworkSpec {
     /// Its name in the project.
     pub name: String,
-    /// Whether nothing outside of it is reached from it.
+    /// Whether outbound traffic from the network is blocked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub internal: bool,
     /// The name under which projects share it; `<project>_<name>` when absent.
@@ -66,7 +66,6 @@ impl StableAddresses {
 /// An engine network that another project created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedNetwork {
-    /// Its identifier.
     pub id: host_proto::id::NetworkId,
     /// Its name at the engine.
     pub name: String,
@@ -89,7 +88,7 @@ impl NetworkSpec {
 pub struct VolumeSpec {
     /// Its name in the project.
     pub name: String,
-    /// Options of the engine's local driver; empty: a directory of the engine.
+    /// Options of the engine's local driver; empty for an engine-managed directory.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
     /// A volume driver other than `local`.
@@ -104,17 +103,17 @@ pub struct VolumeSpec {
 }
 
 impl VolumeSpec {
-    /// What its options make of it. A path of the host must be allowed by that host.
+    /// Classifies the volume by its options. A host path must be allowed by its host.
     pub fn kind(&self) -> VolumeKind<'_> {
         volume_kind(&self.options)
     }
 }
 
-/// What the networks and volumes are that a service names. A release keeps it, so that it runs the same whatever later
-/// files say of them, or when they name them no more.
+/// Definitions of the networks and volumes that a service uses. A release stores them, so that it runs the same even if
+/// later Compose files change or remove them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shared {
-    /// Networks, in the order in which the container has them.
+pub struct SharedResources {
+    /// Networks, in the container's attachment order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<NetworkSpec>,
     /// Volumes, by name.
@@ -122,8 +121,8 @@ pub struct Shared {
     pub volumes: Vec<VolumeSpec>,
 }
 
-impl Shared {
-    /// What a container needs of these. What is not among them is left out, and [`lacks`](Self::lacks) says so.
+impl SharedResources {
+    /// Selects the definitions that a container uses. Missing ones are omitted; `first_missing` reports them.
     pub fn of(container: &ContainerSpec, networks: &[NetworkSpec], volumes: &[VolumeSpec]) -> Self {
         let network = |name: &str| networks.iter().find(|it| it.name == name).cloned();
         let volume = |name: &str| volumes.iter().find(|it| it.name == name).cloned();
@@ -133,32 +132,30 @@ impl Shared {
         }
     }
 
-    /// A network by its name.
     pub fn network(&self, name: &str) -> Option<&NetworkSpec> {
         self.networks.iter().find(|it| it.name == name)
     }
 
-    /// A volume by its name.
     pub fn volume(&self, name: &str) -> Option<&VolumeSpec> {
         self.volumes.iter().find(|it| it.name == name)
     }
 
-    /// The first thing that a container names and of which nobody knows what it is: `network back`.
-    pub fn lacks(&self, container: &ContainerSpec) -> Option<String> {
+    /// Returns the first network or volume that the container uses and that has no definition, such as `network back`.
+    pub fn first_missing(&self, container: &ContainerSpec) -> Option<String> {
         let network = container.network_names().into_iter().find(|name| self.network(name).is_none());
         let volume = || container.volume_names().into_iter().find(|name| self.volume(name).is_none());
         let volume = || volume().map(|name| format!("volume {name}"));
         network.map(|name| format!("network {name}")).or_else(volume)
     }
 
-    /// Whether nobody has written anything down: every release names a network, so it is one of before they kept this.
+    /// Whether no definitions were stored. Every release uses a network, so such a release predates this field.
     pub fn is_unknown(&self) -> bool {
         self.networks.is_empty() && self.volumes.is_empty()
     }
 }
 
 impl ContainerSpec {
-    /// The networks that it stands in.
+    /// Returns the networks that it is attached to.
     pub fn network_names(&self) -> Vec<&str> {
         let named: Vec<&str> = self.networks.iter().map(|it| it.network.as_str()).collect();
         if named.is_empty() && self.engine.network_mode().is_none() { vec![DEFAULT_NETWORK] } else { named }

@@ -1,19 +1,19 @@
-//! How many replicas, where, what comes first, and how one release follows another.
+//! Scale, placement, dependencies and update strategy of a service.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// How many replicas.
+/// The replica count of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Scale {
-    /// So many at the same time, up to [`super::MAX_REPLICAS`].
+    /// A fixed count, up to `MAX_REPLICAS`.
     Replicas {
-        /// 0: none runs.
+        /// May be 0.
         count: u32,
     },
-    /// One, and never two at once, not even while it is updated or its host is silent.
+    /// At most one replica at any time, even during an update or while its host is unresponsive.
     Singleton,
     /// One on every host that the placement matches.
     Global,
@@ -29,22 +29,22 @@ impl Scale {
     }
 }
 
-/// On which hosts.
+/// Constraints on the hosts that a service runs on.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Placement {
     /// Only on the host of this name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
-    /// Only on hosts that this selector matches: a text that [`crate::Selector::parse`] takes.
+    /// Only on hosts that match this selector, in `Selector::parse` syntax.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// Only on hosts that have one of these sets of labels: the scope of whoever deployed it. Empty: no limit.
+    /// Only on hosts that have one of these label sets: the deployer's scope. Empty means unrestricted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scope: Vec<crate::scope::LabelSet>,
-    /// Over what replicas are spread; none: the hosts that the project is on come first.
+    /// How replicas are spread. `None` prefers hosts that already run the project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<Spread>,
-    /// What a host must have left.
+    /// Free resources required on a host.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub reserve: Reservation,
     /// After a failover the replacement stays, even if the original returns healthy.
@@ -58,13 +58,12 @@ pub struct Placement {
     pub direct_addresses: bool,
 }
 
-/// Over what replicas are spread evenly, as far as hosts can take them. Written as Compose files have it.
+/// The dimension across which replicas are spread evenly, capacity permitting. Serialized as in Compose files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub enum Spread {
-    /// Over hosts.
     Hosts,
-    /// Over the values of this label of hosts.
+    /// Across the values of this host label.
     Label(String),
 }
 
@@ -89,26 +88,25 @@ impl fmt::Display for Spread {
     }
 }
 
-/// What a file says for hosts: no label of that name can be meant.
+/// The Compose value for `Spread::Hosts`, which shadows a label of that name.
 const HOSTS: &str = "host";
 
-/// What a host must have left for a replica. None: nothing is asked.
+/// Resources reserved per replica. `None` reserves nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Reservation {
-    /// Thousandths of a processor.
+    /// CPU in millicores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_millis: Option<u64>,
-    /// Memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
 }
 
-/// How one release follows another: one replica at a time.
+/// Rolling update settings. Replicas are replaced one at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
-    /// What comes first.
     pub order: Order,
-    /// How long a new replica may take until it is ready; none: what its check allows, at least a minute.
+    /// Timeout for a new replica to become ready. `None` derives it from the health check, with a minimum of one
+    /// minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_ms: Option<u64>,
     /// Whether it replaces replicas that kept running. Exiting with 0 at startup is then a failure, not completion.
@@ -116,7 +114,7 @@ pub struct Update {
     pub replaces_running: bool,
 }
 
-/// What comes first in an update.
+/// Update order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
@@ -127,7 +125,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// The word in files and in the API.
+    /// Returns the name used in files and the API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::StartFirst => "start_first",
@@ -136,16 +134,15 @@ impl Order {
     }
 }
 
-/// A service that comes first.
+/// A service that must start first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependency {
     /// Its name in the project.
     pub service: String,
-    /// What it must have reached.
     pub condition: Condition,
 }
 
-/// What a service that comes first must have reached.
+/// The state that a dependency must reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, PartialOrd, Ord)]
 #[serde(rename_all = "snake_case")]
 pub enum Condition {

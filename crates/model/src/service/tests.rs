@@ -1,4 +1,4 @@
-//! The stored document: what it looks like, that it reads back, and that only what is set is in it.
+//! Tests for the stored format of a service specification.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn small() -> ServiceSpec {
         jobs: BTreeMap::new(),
         canary: None,
         image_updates: Default::default(),
-        shared: Shared::default(),
+        shared: SharedResources::default(),
     }
 }
 
@@ -62,7 +62,7 @@ fn full() -> ServiceSpec {
 }
 
 #[test]
-fn what_is_only_a_default_is_not_written() {
+fn defaults_are_omitted() {
     let text = small().to_json().unwrap();
     assert_eq!(
         text,
@@ -72,12 +72,12 @@ fn what_is_only_a_default_is_not_written() {
 }
 
 #[test]
-fn a_document_reads_back() {
+fn spec_round_trips() {
     for spec in [small(), full()] {
         let text = spec.to_json().unwrap();
-        let back = ServiceSpec::from_json(&text).unwrap();
-        assert_eq!(back, spec);
-        assert_eq!(back.to_json().unwrap(), text);
+        let parsed = ServiceSpec::from_json(&text).unwrap();
+        assert_eq!(parsed, spec);
+        assert_eq!(parsed.to_json().unwrap(), text);
     }
 }
 
@@ -96,7 +96,7 @@ fn scale_ports_and_placement_are_no_part_of_the_container() {
     a.scale = Scale::Singleton;
     a.ports.clear();
     a.placement = Placement::default();
-    a.shared = Shared::default();
+    a.shared = SharedResources::default();
     assert_eq!(a.container.canonical().unwrap(), b.container.canonical().unwrap());
     a.container.env.insert("B".to_owned(), String::new());
     assert_ne!(a.container.canonical().unwrap(), b.container.canonical().unwrap());
@@ -129,7 +129,7 @@ fn ports_collide_when_one_host_cannot_have_both() {
 }
 
 #[test]
-fn names_go_into_names_of_dns() {
+fn project_names_are_dns_compatible() {
     for name in ["a", "web", "0-a_b", "a-", &"a".repeat(55)] {
         assert!(is_name(name), "{name}");
     }

@@ -27,19 +27,19 @@ states! {
         Default = "default",
     }
 
-    /// Which way an OpAMP message went.
+    /// The direction of an OpAMP message.
     pub enum MessageDirection {
         FromAgent = "from agent",
         ToAgent = "to agent",
     }
 
-    /// Which way a custom message went.
+    /// The direction of a custom message.
     pub enum CustomMessageDirection {
         FromAgent = "from_agent",
         ToAgent = "to_agent",
     }
 
-    /// What became of a restart command to one agent.
+    /// The outcome of a restart command for one agent.
     pub enum RestartState {
         Requested = "requested",
         Restarted = "restarted",
@@ -98,36 +98,27 @@ states! {
         Addon = "addon",
     }
 
-    /// Which side of a diff has a line.
+    /// The kind of a line in a diff.
     pub enum DiffLineKind {
         Same = "same",
         Added = "added",
         Removed = "removed",
     }
 
-    /// What happened to something.
+    /// The kind of a change.
     pub enum ChangeKind {
-        /// It is new.
         Added = "added",
-        /// It is gone.
         Removed = "removed",
-        /// It is another.
         Changed = "changed",
     }
 
-    /// What a part of the configuration is about.
+    /// A section of a Collector configuration.
     pub enum Area {
-        /// Takes data in.
         Receiver = "receiver",
-        /// Changes it.
         Processor = "processor",
-        /// Sends it out.
         Exporter = "exporter",
-        /// Joins two pipelines.
         Connector = "connector",
-        /// Serves the Collector itself.
         Extension = "extension",
-        /// Data's way from receivers to exporters.
         Pipeline = "pipeline",
         /// The rest of `service`.
         Service = "service",
@@ -141,7 +132,7 @@ impl Area {
     pub const COMPONENTS: [Self; 5] =
         [Self::Receiver, Self::Processor, Self::Exporter, Self::Connector, Self::Extension];
 
-    /// The key under which its components stand, in a configuration and in a pipeline.
+    /// Returns the key that lists its components, in a configuration and in a pipeline.
     pub const fn section(self) -> Option<&'static str> {
         match self {
             Self::Receiver => Some("receivers"),

@@ -12,9 +12,9 @@ states! {
 
     /// The stage of an unresponsive host.
     pub enum OutageStage {
-        /// It may be back in a moment.
+        /// It may reconnect shortly.
         Silent = "silent",
-        /// Many hosts are silent, so nothing is concluded from it.
+        /// Many hosts are silent at once, so no action is taken.
         Held = "held",
         /// Its replicas are out of routes and DNS.
         Offline = "offline",
@@ -110,17 +110,14 @@ states! {
         Stranded = "stranded",
     }
 
-    /// What happens to a service.
+    /// How a deployment changes a service.
     pub enum ServiceChange {
-        /// It comes.
         New = "new",
         /// Its replicas are replaced.
         Changed = "changed",
-        /// Its replicas stay; there are more or fewer, or their ports are others.
+        /// Its replicas are kept, but their count or ports change.
         Scaled = "scaled",
-        /// Nothing.
         Unchanged = "unchanged",
-        /// It goes.
         Removed = "removed",
     }
 
@@ -149,7 +146,7 @@ states! {
         Skipped = "skipped",
     }
 
-    /// Which missed runs of a job are made up for.
+    /// Which missed runs of a job are run late.
     pub enum CatchUp {
         Latest = "latest",
         None = "none",
@@ -164,7 +161,7 @@ states! {
         Deleting = "deleting",
     }
 
-    /// What a domain's containers speak.
+    /// The protocol of a domain's backends.
     pub enum DomainProtocol {
         Http = "http",
         H2c = "h2c",
@@ -200,9 +197,9 @@ stored_states! {
         /// The host is sending it.
         #[default]
         Running = "running",
-        /// It is whole on the server's disk, and not verified at its target.
+        /// Complete on the server's disk, but not yet verified at its target.
         Uploading = "uploading",
-        /// A scan has found its file, or doubts it.
+        /// A scan found its file or flagged it for verification.
         Verifying = "verifying",
         Succeeded = "succeeded",
         Failed = "failed",

@@ -7,7 +7,7 @@ use crate::{Attributes, Selector};
 stored_states! {
     /// Whether an agent is trusted.
     pub enum Approval {
-        /// It may report, and receives nothing.
+        /// It may report, but receives nothing.
         Pending = "pending",
         /// It is managed.
         Approved = "approved",

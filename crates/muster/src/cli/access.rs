@@ -1,4 +1,4 @@
-//! The flags of commands about access: users, API tokens, the own password, the audit trail.
+//! Flags of the access commands: users, API tokens, `passwd` and the audit log.
 
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -40,7 +40,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The word in the API.
+    /// The role's name in the API.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Viewer => "viewer",
@@ -72,8 +72,11 @@ impl ScopeFlags {
     /// The scope; `None` without any of the flags.
     pub(crate) fn scope(self) -> Option<api::scopes::Scope> {
         let mut scope = api::scopes::Scope::default();
-        (scope.projects, scope.hosts) = (self.project, self.host_selector);
-        (scope.agents, scope.configs) = (self.selector, self.config);
+        scope.projects = self.project;
+        scope.hosts = self.host_selector;
+        scope.agents = self.selector;
+        scope.configs = self.config;
+
         Some(scope).filter(|it| *it != api::scopes::Scope::default())
     }
 }

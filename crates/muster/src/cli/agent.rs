@@ -1,4 +1,4 @@
-//! The flags of `muster agent`: what runs on a host.
+//! Flags of `muster agent`, the host agent.
 
 use std::path::PathBuf;
 
@@ -17,11 +17,11 @@ pub(crate) enum AgentVerb {
     /// Join this machine to a control plane as a host; `muster hosts add` prints the full command
     Join(Box<JoinArgs>),
     /// Run the host agent: connect to the control plane and apply the desired state
-    Run(Places),
+    Run(HostAgentArgs),
     /// Restore networking from the cached state before the container engine starts
-    Boot(Places),
+    Boot(HostAgentArgs),
     /// Serve DNS and published ports for this host's containers
-    Netd(Places),
+    Netd(HostAgentArgs),
     /// Show this host's status
     Status(StatusArgs),
     /// Check that this machine can be a host, and name the fix for what will not work
@@ -36,7 +36,7 @@ pub(crate) enum AgentVerb {
 
 /// Where the agent keeps its things.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Places {
+pub(crate) struct HostAgentArgs {
     /// Host identity file
     #[arg(long, env = "MUSTER_AGENT_IDENTITY", default_value = "/etc/5050/agent.json", value_name = "FILE")]
     pub(crate) identity: PathBuf,
@@ -85,21 +85,21 @@ pub(crate) struct JoinArgs {
     #[arg(long)]
     pub(crate) start: bool,
     #[command(flatten)]
-    pub(crate) places: Places,
+    pub(crate) places: HostAgentArgs,
 }
 
 /// `muster agent status`.
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
-    pub(crate) places: Places,
+    pub(crate) places: HostAgentArgs,
 }
 
 /// `muster agent doctor`.
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
-    pub(crate) places: Places,
+    pub(crate) places: HostAgentArgs,
     #[command(flatten)]
     pub(crate) output: super::Output,
 }
@@ -114,7 +114,7 @@ pub(crate) struct LeaveArgs {
     #[arg(long)]
     pub(crate) yes: bool,
     #[command(flatten)]
-    pub(crate) places: Places,
+    pub(crate) places: HostAgentArgs,
 }
 
 /// `muster agent host-access`.
@@ -124,7 +124,7 @@ pub(crate) struct HostAccessArgs {
     #[arg(value_parser = ["allow", "deny"])]
     pub(crate) setting: Option<String>,
     #[command(flatten)]
-    pub(crate) places: Places,
+    pub(crate) places: HostAgentArgs,
 }
 
 /// `muster agent upgrade-keys`.
@@ -137,5 +137,5 @@ pub(crate) struct UpgradeKeysArgs {
     #[arg(long, value_name = "KEY", value_parser = super::public_key)]
     pub(crate) remove: Vec<String>,
     #[command(flatten)]
-    pub(crate) places: Places,
+    pub(crate) places: HostAgentArgs,
 }

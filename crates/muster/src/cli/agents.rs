@@ -1,4 +1,4 @@
-//! The command line of `muster agents` and of their enrolment tokens.
+//! Flags of `muster agents` and `muster tokens`.
 
 use clap::{Args, Subcommand};
 

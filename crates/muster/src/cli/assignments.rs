@@ -7,7 +7,7 @@ pub(crate) use strategy::StrategyArgs;
 
 use crate::complete::{Noun, names};
 
-use super::{Connection, Consent, Output, Reach};
+use super::{Connection, Consent, Output, SelectorArgs};
 
 /// `muster assignments`.
 #[derive(Debug, Args)]
@@ -107,7 +107,7 @@ pub(crate) struct Target {
     #[arg(long)]
     pub(crate) layer: bool,
     #[command(flatten)]
-    pub(crate) reach: Reach,
+    pub(crate) reach: SelectorArgs,
     /// Priority; the highest wins when several assignments match an agent
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     pub(crate) priority: Option<i32>,
@@ -122,7 +122,7 @@ pub(crate) struct Target {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RolloutOptions {
     #[command(flatten)]
-    pub(crate) reach: Reach,
+    pub(crate) reach: SelectorArgs,
     /// Priority; the highest wins when several assignments match an agent
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     pub(crate) priority: Option<i32>,
@@ -134,7 +134,7 @@ pub(crate) struct RolloutOptions {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -157,7 +157,7 @@ pub(crate) struct AssignmentsPreview {
 
 /// Whether to wait for the agents.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Waiting {
+pub(crate) struct RolloutWaitArgs {
     /// Wait for the rollout to finish; exit code 5 if it stops, 6 on timeout
     #[arg(long)]
     pub(crate) wait: bool,
@@ -174,7 +174,7 @@ pub(crate) struct AssignmentsCreate {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -213,7 +213,7 @@ pub(crate) struct RolloutArgs {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -275,7 +275,7 @@ pub(crate) struct AssignmentsResume {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -313,7 +313,7 @@ pub(crate) struct AssignmentsRm {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: RolloutWaitArgs,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

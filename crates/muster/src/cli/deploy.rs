@@ -49,7 +49,7 @@ pub(crate) struct ComposeArgs {
 
 /// Whether to wait for a deployment: yes, unless somebody says otherwise.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Attending {
+pub(crate) struct DeployWaitArgs {
     /// Wait for the deployment to finish (default); exit code 1 on rollback, 6 on timeout
     #[arg(long, overrides_with = "no_wait")]
     pub(crate) wait: bool,
@@ -72,7 +72,7 @@ pub(crate) struct DeployArgs {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: Attending,
+    pub(crate) attending: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -292,7 +292,7 @@ pub(crate) struct ProjectsRedeploy {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: Attending,
+    pub(crate) attending: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -311,7 +311,7 @@ pub(crate) struct ProjectsRm {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: Attending,
+    pub(crate) attending: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

@@ -1,4 +1,4 @@
-//! The command line of what operators say of agents: labels, pins to a revision, saved views.
+//! Flags of the commands for agent labels, overrides and saved views.
 
 use clap::{Args, Subcommand};
 
@@ -8,7 +8,7 @@ use super::{Connection, Consent, Output};
 
 /// Which agents a change is for. Nothing given, or an empty selector, never means everybody by accident.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Reach {
+pub(crate) struct SelectorArgs {
     /// Attribute and label selector, such as `service.name=web,env in (prod,stage),!canary`
     #[arg(long, short = 'l', value_name = "SELECTOR", required_unless_present = "all")]
     pub(crate) selector: Option<String>,
@@ -98,7 +98,7 @@ pub(crate) struct LabelsApply {
     #[arg(required = true, value_name = "LABEL")]
     pub(crate) labels: Vec<String>,
     #[command(flatten)]
-    pub(crate) reach: Reach,
+    pub(crate) reach: SelectorArgs,
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]

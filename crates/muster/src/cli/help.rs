@@ -77,7 +77,7 @@ const EXAMPLES: [(&str, &str); 5] = [
     ("muster deploy -f compose.yaml", "Deploy a project"),
 ];
 
-/// The command with the grouped help.
+/// Installs the grouped help template.
 pub(super) fn grouped(command: Command) -> Command {
     let (header, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn every_command_is_in_one_group_and_every_example_parses() {
-        let command = Cli::exact();
+        let command = Cli::full_command();
         let mut all: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
         let mut listed = GROUPS.map(|(_, names)| names).concat();
         all.sort_unstable();

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::{Attending, Connection, Consent, Output};
+use super::{Connection, Consent, DeployWaitArgs, Output};
 use crate::complete::{Noun, names};
 
 /// `muster images`.
@@ -69,7 +69,7 @@ pub(crate) struct ImagesUpdate {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: Attending,
+    pub(crate) attending: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

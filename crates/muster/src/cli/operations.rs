@@ -1,4 +1,4 @@
-//! Flags of the commands that keep a server alive: back-up, restore, doctor.
+//! Flags of the operations commands: backup, restore and doctor.
 
 use std::path::PathBuf;
 
@@ -107,7 +107,7 @@ pub(crate) struct StorageArgs {
 }
 
 impl StorageArgs {
-    /// The checked flags.
+    /// Validates the flags.
     pub(crate) fn check(&self, data_dir: impl Into<PathBuf>) -> Result<Storage, Failure> {
         Storage::new(data_dir, self.database.database_url.clone(), self.blobs.blob_store.as_deref())
             .map_err(Failure::usage)

@@ -1,4 +1,4 @@
-//! The command line of what runs: `muster services`, `ps`, `logs`, `secrets`, `registries`.
+//! Flags of the workload commands: `muster services`, `ps`, `logs`, `secrets` and `registries`.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use crate::complete::{Noun, names};
 
-use super::{Attending, Connection, Consent, Output};
+use super::{Connection, Consent, DeployWaitArgs, Output};
 
 /// `muster services`.
 #[derive(Debug, Args)]
@@ -59,7 +59,7 @@ pub(crate) struct ServicesList {
 }
 
 impl ServicesList {
-    /// The project that is meant, if only one is.
+    /// The project filter, from the argument or the flag.
     pub(crate) fn project(&self) -> Option<&str> {
         self.project.as_deref().or(self.project_flag.as_deref())
     }
@@ -86,7 +86,7 @@ pub(crate) struct ServicesScale {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: Attending,
+    pub(crate) attending: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -108,7 +108,7 @@ pub(crate) struct ServicesRollback {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: Attending,
+    pub(crate) attending: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -124,7 +124,7 @@ pub(crate) struct ServicesRm {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: Attending,
+    pub(crate) attending: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

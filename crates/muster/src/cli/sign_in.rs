@@ -1,4 +1,4 @@
-//! The flags of commands about signing in: single sign-on, second factors and CI rules.
+//! Flags of the sign-in commands: single sign-on, second factors and CI rules.
 
 use clap::{ArgAction, Args, Subcommand};
 

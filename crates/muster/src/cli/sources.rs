@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{Attending, Connection, Consent, Output};
+use super::{Connection, Consent, DeployWaitArgs, Output};
 
 /// `muster sources`.
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ pub(crate) enum SourcesVerb {
         #[command(flatten)]
         source: NamedSource,
         #[command(flatten)]
-        attending: Attending,
+        attending: DeployWaitArgs,
     },
     /// Approve a commit that deletes something or needs new host access
     Approve {
@@ -44,7 +44,7 @@ pub(crate) enum SourcesVerb {
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
-        attending: Attending,
+        attending: DeployWaitArgs,
     },
     /// Stop following a repository; what it deployed keeps running
     Rm {

@@ -32,7 +32,7 @@ pub(crate) enum VolumesVerb {
         /// PROJECT/VOLUME, by the volume's name or ID
         volume: String,
         #[command(flatten)]
-        how: How,
+        how: BackupModeArgs,
         #[command(flatten)]
         wait: Wait,
         #[command(flatten)]
@@ -84,7 +84,7 @@ pub(crate) enum VolumesVerb {
 
 /// How and where to back up.
 #[derive(Debug, Args)]
-pub(crate) struct How {
+pub(crate) struct BackupModeArgs {
     /// Where to store the backup [default: the schedule's target, or server]
     #[arg(long, value_name = "NAME")]
     pub(crate) target: Option<String>,
@@ -164,7 +164,7 @@ pub(crate) struct VolumesSchedule {
     #[arg(long, value_name = "N")]
     pub(crate) keep_monthly: Option<u32>,
     #[command(flatten)]
-    pub(crate) how: How,
+    pub(crate) how: BackupModeArgs,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

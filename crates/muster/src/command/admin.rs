@@ -9,7 +9,7 @@ use super::runtime;
 use crate::cli::operations::MigrateDatabase;
 use crate::cli::{AdminArgs, AdminVerb, ResetLogin};
 use crate::failure::{Failure, Kind};
-use crate::output::{self, counted};
+use crate::output::{self, pluralize};
 
 /// `muster admin`.
 pub(crate) fn admin(args: AdminArgs) -> Result<(), Failure> {
@@ -65,8 +65,8 @@ fn migrate_database(args: &MigrateDatabase) -> Result<(), Failure> {
             "Migrated to {}: {} and {}, verified. The SQLite database is unchanged.\n\
              Start the server with: muster server --data-dir {directory} --database-url URL --key-file {key}{blob_store}",
             migrated.database,
-            counted(rows, "row", "rows"),
-            counted(migrated.files, "file", "files"),
+            pluralize(rows, "row", "rows"),
+            pluralize(migrated.files, "file", "files"),
         )
     };
     output::value(args.output.format, &migrated, summary, || migrated.tables.keys().cloned().collect())
@@ -75,11 +75,11 @@ fn migrate_database(args: &MigrateDatabase) -> Result<(), Failure> {
 fn report(progress: Progress<'_>) {
     match progress {
         Progress::File(key, number, total) => {
-            output::note(&format!("file {number}/{total}: {}", output::safe(key)))
+            output::note(&format!("file {number}/{total}: {}", output::sanitize(key)))
         }
         Progress::Table(_, 0) => {}
         Progress::Table(name, rows) => {
-            output::note(&format!("table {name}: {}", counted(rows, "row", "rows")))
+            output::note(&format!("table {name}: {}", pluralize(rows, "row", "rows")))
         }
     }
 }

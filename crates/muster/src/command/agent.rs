@@ -1,4 +1,4 @@
-//! `muster agent`: what runs on a host. The work is `host-agent`'s; here are flags, words and signals.
+//! `muster agent`: flags, output and signal handling for the host agent, which is implemented in `host-agent`.
 
 use std::io::Read as _;
 use std::path::PathBuf;
@@ -12,15 +12,15 @@ use host_proto::join::TrustAnchor;
 
 use super::{consent, doctor};
 use crate::cli::agent::{
-    AgentArgs, AgentVerb, HostAccessArgs, JoinArgs, LeaveArgs, Places, StatusArgs, UpgradeKeysArgs,
+    AgentArgs, AgentVerb, HostAccessArgs, HostAgentArgs, JoinArgs, LeaveArgs, StatusArgs, UpgradeKeysArgs,
 };
 use crate::failure::{Failure, Kind};
 use crate::logging::{self, LogFormat};
-use crate::output::{self, counted};
+use crate::output::{self, pluralize};
 use crate::server::stop_signal;
 
-/// Longest join token that is read.
-const MAX_TOKEN: u64 = 4096;
+/// Maximum join token length, in bytes.
+const MAX_TOKEN_BYTES: u64 = 4096;
 
 /// `muster agent`.
 pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
@@ -28,52 +28,53 @@ pub(crate) fn agent(args: AgentArgs, debug: bool) -> Result<(), Failure> {
     let runtime = runtime.map_err(|error| Failure::of(&error))?;
     match args.verb {
         AgentVerb::Join(args) => runtime.block_on(join(*args)),
-        AgentVerb::Run(places) => {
+        AgentVerb::Run(agent_args) => {
             logging::start(LogFormat::Text, debug);
-            let options = Options { program: std::env::current_exe().ok(), ..with_netd(options(places)?) };
-            let done =
+            let options =
+                Options { program: std::env::current_exe().ok(), ..with_netd(options(agent_args)?) };
+            let task =
                 async { host_agent::run(options, stop_signal()?).await.map_err(|error| Failure::of(&error)) };
-            runtime.block_on(done)
+            runtime.block_on(task)
         }
-        AgentVerb::Netd(places) => {
+        AgentVerb::Netd(agent_args) => {
             logging::start(LogFormat::Text, debug);
-            let options = options(places)?;
-            let done = async {
+            let options = options(agent_args)?;
+            let task = async {
                 host_agent::serve_net(&options, stop_signal()?).await.map_err(|error| Failure::of(&error))
             };
-            runtime.block_on(done)
+            runtime.block_on(task)
         }
-        AgentVerb::Boot(places) => {
+        AgentVerb::Boot(agent_args) => {
             logging::start(LogFormat::Text, debug);
-            runtime.block_on(boot(with_netd(options(places)?)))
+            runtime.block_on(boot(with_netd(options(agent_args)?)))
         }
         AgentVerb::HostAccess(args) => host_access(args),
         AgentVerb::UpgradeKeys(args) => upgrade_keys(args),
         AgentVerb::Status(args) => status(args),
         AgentVerb::Doctor(args) => {
-            doctor::report(&runtime.block_on(examine(&options(args.places)?))?, args.output.format)
+            doctor::report(&runtime.block_on(run_checks(&options(args.places)?))?, args.output.format)
         }
         AgentVerb::Leave(args) => runtime.block_on(leave(args)),
     }
 }
 
-fn options(places: Places) -> Result<Options, Failure> {
-    let Places { identity, data_dir, run_dir, docker, network_range, allow_host_path } = places;
+fn options(agent_args: HostAgentArgs) -> Result<Options, Failure> {
+    let HostAgentArgs { identity, data_dir, run_dir, docker, network_range, allow_host_path } = agent_args;
     Ok(Options {
         identity,
         data_dir,
         run_dir,
-        docker: socket_of(docker)?,
+        docker: engine_socket(docker)?,
         network_range,
         allow_host_paths: allow_host_path,
         ..Options::default()
     })
 }
 
-/// The engine's socket: the one that was said, else that of `DOCKER_HOST`, else the usual one.
-pub(crate) fn socket_of(said: Option<String>) -> Result<PathBuf, Failure> {
-    let said = said.or_else(|| std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()));
-    let Some(text) = said else { return Ok(Options::default().docker) };
+/// Resolves the engine socket: the explicit setting, then `DOCKER_HOST`, then the default.
+pub(crate) fn engine_socket(explicit: Option<String>) -> Result<PathBuf, Failure> {
+    let explicit = explicit.or_else(|| std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty()));
+    let Some(text) = explicit else { return Ok(Options::default().docker) };
     match (text.strip_prefix("unix://"), text.contains("://")) {
         (Some(path), _) => Ok(PathBuf::from(path)),
         (None, false) => Ok(PathBuf::from(text)),
@@ -83,31 +84,31 @@ pub(crate) fn socket_of(said: Option<String>) -> Result<PathBuf, Failure> {
     }
 }
 
-/// Without systemd, which has a unit for it, netd is started by whoever needs it.
+/// Sets the command for starting netd on demand, unless running under systemd, which has a unit for it.
 pub(crate) fn with_netd(options: Options) -> Options {
     if std::env::var_os("INVOCATION_ID").is_some() {
         return options;
     }
     let Ok(program) = std::env::current_exe() else { return options };
     let mut command = vec![program.display().to_string(), "agent".to_owned(), "netd".to_owned()];
-    // Also what is usual: it may stand otherwise in the environment, which netd gets too.
+    // Pass default values too: netd inherits the environment, which may override them.
     let settings = options.settings().into_iter().filter(|it| !it.value.is_empty());
     command.extend(settings.map(|it| format!("{}={}", it.flag, it.value)));
     Options { netd_command: Some(command), ..options }
 }
 
-/// A command line of this agent, to be pasted into a shell.
-fn again(verb: &str, options: &Options) -> Result<String, Failure> {
+/// Builds a `muster agent` command line with the same settings, for pasting into a shell.
+fn command_line(verb: &str, options: &Options) -> Result<String, Failure> {
     let program = std::env::current_exe().map_err(|error| Failure::of(&error))?;
-    let mut line = format!("{} agent {verb}", in_shell(&program.display().to_string()));
-    for Setting { flag, value, .. } in options.settings().into_iter().filter(|it| !it.is_usual) {
-        line.push_str(&format!(" {flag} {}", in_shell(&value)));
+    let mut line = format!("{} agent {verb}", shell_quote(&program.display().to_string()));
+    for Setting { flag, value, .. } in options.settings().into_iter().filter(|it| !it.is_default) {
+        line.push_str(&format!(" {flag} {}", shell_quote(&value)));
     }
     Ok(line)
 }
 
-/// A word as a shell reads it.
-fn in_shell(word: &str) -> String {
+/// Quotes a word for a POSIX shell.
+fn shell_quote(word: &str) -> String {
     let plain = |it: char| it.is_ascii_alphanumeric() || "/.,:_-+@".contains(it);
     match !word.is_empty() && word.chars().all(plain) {
         true => word.to_owned(),
@@ -128,7 +129,7 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
         let failure = Failure::of(&error);
         match error {
             JoinFailure::Unreachable(_) => failure.hint("It is safe to run the same command again."),
-            JoinFailure::Already { .. } => match again("leave", &agent) {
+            JoinFailure::AlreadyJoined { .. } => match command_line("leave", &agent) {
                 Ok(command) => failure.hint(format!("Run: {command}")),
                 Err(_) => failure,
             },
@@ -137,13 +138,13 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
     })?;
     change_keys(&agent, &args.upgrade_key, &[])?;
     output::line(&format!("This machine joined as host {} ({}).", joined.name, joined.host_id))?;
-    let mut problems = examine(&agent).await.unwrap_or_default();
+    let mut problems = run_checks(&agent).await.unwrap_or_default();
     problems.retain(|it| it.state != State::Ok);
     if !problems.is_empty() {
         output::note(&format!(
             "{}\nCheck again with: {}",
             doctor::table(&problems),
-            again("doctor", &agent)?
+            command_line("doctor", &agent)?
         ));
     }
     match (args.start, units::has_systemd()) {
@@ -156,17 +157,17 @@ async fn join(args: JoinArgs) -> Result<(), Failure> {
             "systemd is not running, so nothing was started. Start the agent now and at each boot, and \
              keep it running:\n\x20   {}\nAt boot only, run this first, before the container engine \
              starts:\n\x20   {}",
-            again("run", &agent)?,
-            again("boot", &agent)?,
+            command_line("run", &agent)?,
+            command_line("boot", &agent)?,
         )),
-        (false, _) => output::line(&format!("Start the agent with:\n    {}", again("run", &agent)?)),
+        (false, _) => output::line(&format!("Start the agent with:\n    {}", command_line("run", &agent)?)),
     }
 }
 
-async fn examine(options: &Options) -> Result<Vec<Finding>, Failure> {
-    let checks = host_agent::doctor::examine(options).await.map_err(|error| Failure::of(&error))?;
+async fn run_checks(options: &Options) -> Result<Vec<Finding>, Failure> {
+    let checks = host_agent::doctor::diagnose(options).await.map_err(|error| Failure::of(&error))?;
     let finding = |Check { name, result }| match result {
-        Ok(found) => Finding::ok(name, found),
+        Ok(detail) => Finding::ok(name, detail),
         Err(problem) if problem.is_fatal => Finding::failed(name, problem.text, problem.fix),
         Err(problem) => Finding::warning(name, problem.text, problem.fix),
     };
@@ -174,11 +175,12 @@ async fn examine(options: &Options) -> Result<Vec<Finding>, Failure> {
 }
 
 fn token(args: &JoinArgs) -> Result<Secret, Failure> {
-    let what = "the join token";
-    let read = |source: &mut dyn std::io::Read| super::files::secret_text(source.take(MAX_TOKEN), what);
+    let description = "the join token";
+    let read =
+        |source: &mut dyn std::io::Read| super::files::secret_text(source.take(MAX_TOKEN_BYTES), description);
     let text = match &args.token_file {
         Some(file) => std::fs::File::open(file)
-            .map_err(|error| super::files::unreadable(what, &error))
+            .map_err(|error| super::files::unreadable(description, &error))
             .and_then(|mut it| read(&mut it)),
         None => read(&mut std::io::stdin()),
     };
@@ -189,7 +191,7 @@ fn token(args: &JoinArgs) -> Result<Secret, Failure> {
     Ok(Secret::new(text.trim()))
 }
 
-/// What was given, or the system's authorities when nothing was.
+/// Returns the configured trust anchors, or the system CAs if there are none.
 fn trust(args: &JoinArgs) -> Result<Vec<TrustAnchor>, Failure> {
     let mut anchors = Vec::new();
     if let Some(file) = &args.ca_file {
@@ -209,7 +211,7 @@ fn trust(args: &JoinArgs) -> Result<Vec<TrustAnchor>, Failure> {
     Ok(anchors)
 }
 
-/// Nothing of it keeps a machine from booting: what failed is said, and the agent mends it.
+/// Failed steps must not block the machine's boot: they are logged, and the agent repairs them later.
 async fn boot(options: Options) -> Result<(), Failure> {
     let booted = host_agent::boot(&options).await.map_err(|error| Failure::of(&error))?;
     for failed in &booted.failed {
@@ -265,7 +267,7 @@ fn status(args: StatusArgs) -> Result<(), Failure> {
                 (false, None) => format!("connected  no, connecting since {since}"),
                 (false, Some(reason)) => format!("connected  no, disconnected since {since}: {reason}"),
             });
-            let replicas = counted(running.replicas, "replica", "replicas");
+            let replicas = pluralize(running.replicas, "replica", "replicas");
             lines.push(format!("state      {} with {replicas}", running.generation));
             lines.extend(running.items.iter().map(|item| format!("trouble    {item}")));
         }
@@ -275,41 +277,41 @@ fn status(args: StatusArgs) -> Result<(), Failure> {
 
 async fn leave(args: LeaveArgs) -> Result<(), Failure> {
     let options = options(args.places)?;
-    let known = host_agent::status(&options).map_err(|error| Failure::of(&error))?;
+    let status = host_agent::status(&options).map_err(|error| Failure::of(&error))?;
     let plan = if args.remove_containers {
         format!(
             "Remove host {} from this machine: the agent stops, containers and networks are removed, \
              volumes are kept.",
-            known.name
+            status.name
         )
     } else {
         format!(
             "Remove host {} from this machine: the agent stops, containers keep running. DNS and \
              published ports keep working until the next boot.",
-            known.name
+            status.name
         )
     };
     if !args.yes {
         consent::confirm(&plan)?;
     }
-    let left =
+    let outcome =
         host_agent::leave(&options, args.remove_containers).await.map_err(|error| Failure::of(&error))?;
-    output::line(&format!("{} is no longer a host.", known.name))?;
+    output::line(&format!("{} is no longer a host.", status.name))?;
     if args.remove_containers {
         output::line(&format!(
             "Removed: {}, {}.",
-            counted(left.containers, "container", "containers"),
-            counted(left.networks, "network", "networks")
+            pluralize(outcome.containers, "container", "containers"),
+            pluralize(outcome.networks, "network", "networks")
         ))?;
     }
-    if !left.volumes.is_empty() {
-        output::line(&format!("Remaining volumes: {}.", left.volumes.join(", ")))?;
+    if !outcome.volumes.is_empty() {
+        output::line(&format!("Remaining volumes: {}.", outcome.volumes.join(", ")))?;
     }
-    match known.running.is_some_and(|running| running.removed) {
+    match status.running.is_some_and(|running| running.removed) {
         true => output::line("It was already removed from the control plane."),
         false => output::line(&format!(
             "To remove it from the control plane: muster hosts rm {}",
-            output::safe(&known.name)
+            output::sanitize(&status.name)
         )),
     }
 }

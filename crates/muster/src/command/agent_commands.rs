@@ -10,26 +10,26 @@ use api::agents::{AgentQuery, ForgetAgents};
 use api::commands::{AgentRestart, CustomMessage, MAX_CUSTOM_DATA, NewAgentRestart, NewCustomMessage};
 use base64::prelude::{BASE64_STANDARD, Engine};
 
-use super::agents::whole_uid;
-use super::consent::agree_as;
+use super::agents::resolve_uid;
+use super::consent::confirm_changes_as;
 use super::reach;
 use super::rollout::duration;
 use crate::cli::{AgentTargets, AgentsForget, AgentsRestart, AgentsSend, AgentsShow, Format, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The instance_uids or the selector that the command line names.
 pub(super) async fn resolve(
     client: &Client,
     targets: &AgentTargets,
 ) -> Result<(Option<Vec<String>>, Option<String>), Failure> {
-    let selector = reach::chosen(targets.selector.as_deref(), targets.all)?;
+    let selector = reach::optional_selector(targets.selector.as_deref(), targets.all)?;
     let mut uids = Vec::new();
     for agent in &targets.agents {
-        uids.push(whole_uid(client, agent).await?);
+        uids.push(resolve_uid(client, agent).await?);
     }
     Ok((selector.is_none().then_some(uids), selector))
 }
@@ -52,43 +52,52 @@ pub(super) fn read_limited(path: &Path, limit: usize) -> Result<Vec<u8>, Failure
 
 /// A table cell for text that an agent may not have reported.
 pub(super) fn cell(text: &Option<String>) -> String {
-    text.as_deref().map_or_else(|| "-".to_owned(), safe)
+    text.as_deref().map_or_else(|| "-".to_owned(), sanitize)
 }
 
 pub(super) async fn forget(args: AgentsForget, global: &Global) -> Result<(), Failure> {
-    let mut which = ForgetAgents::default();
+    let mut request = ForgetAgents::default();
     if let Some(text) = &args.disconnected_for {
-        which.disconnected_seconds = duration("disconnected-for", text)?.as_secs();
+        request.disconnected_seconds = duration("disconnected-for", text)?.as_secs();
     }
     let client = client(&args.connection, global)?;
-    (which.agents, which.selector) = resolve(&client, &args.targets).await?;
-    let why = if which.disconnected_seconds > 0 { "connected or left recently" } else { "connected" };
-    let agents = |count: u64| counted(count, "agent", "agents");
-    which.dry_run = true;
-    let plan = client.forget_agents(&which).await?;
-    if which.agents.is_some() && plan.kept > 0 {
-        let text =
-            format!("{} of the named agents {} {why}", plan.kept, if plan.kept == 1 { "is" } else { "are" });
+    (request.agents, request.selector) = resolve(&client, &args.targets).await?;
+    let reason = if request.disconnected_seconds > 0 { "connected or left recently" } else { "connected" };
+    let agents = |count: u64| pluralize(count, "agent", "agents");
+    request.dry_run = true;
+    let plan = client.forget_agents(&request).await?;
+    if request.agents.is_some() && plan.kept > 0 {
+        let text = format!(
+            "{} of the named agents {} {reason}",
+            plan.kept,
+            if plan.kept == 1 { "is" } else { "are" }
+        );
         return Err(Failure::new(Kind::Conflict, text).hint("Stop the agent first, or revoke its token."));
     }
-    let kept = |count| if count > 0 { format!("; keeping {} ({why})", agents(count)) } else { String::new() };
-    let question =
-        format!("Forget {}, with labels and pins{}.", agents(plan.forgotten.len() as u64), kept(plan.kept));
-    let asks = args.consent.dry_run || (which.selector.is_some() && !plan.forgotten.is_empty());
-    if asks && !agree_as(args.consent, args.output.format, &plan, &question)? {
+    let kept_note =
+        |count| if count > 0 { format!("; keeping {} ({reason})", agents(count)) } else { String::new() };
+    let question = format!(
+        "Forget {}, with labels and pins{}.",
+        agents(plan.forgotten.len() as u64),
+        kept_note(plan.kept)
+    );
+    let needs_confirmation =
+        args.consent.dry_run || (request.selector.is_some() && !plan.forgotten.is_empty());
+    if needs_confirmation && !confirm_changes_as(args.consent, args.output.format, &plan, &question)? {
         return Ok(());
     }
     // Only the agents of the plan: others may have disconnected since.
     let mut outcome = plan.clone();
     outcome.forgotten.clear();
-    (which.selector, which.dry_run) = (None, false);
+    request.selector = None;
+    request.dry_run = false;
     for chunk in plan.forgotten.chunks(500) {
-        which.agents = Some(chunk.to_vec());
-        let done = client.forget_agents(&which).await?;
-        outcome.forgotten.extend(done.forgotten);
-        outcome.kept += done.kept;
+        request.agents = Some(chunk.to_vec());
+        let response = client.forget_agents(&request).await?;
+        outcome.forgotten.extend(response.forgotten);
+        outcome.kept += response.kept;
     }
-    let table = || format!("Forgot {}{}.", agents(outcome.forgotten.len() as u64), kept(outcome.kept));
+    let table = || format!("Forgot {}{}.", agents(outcome.forgotten.len() as u64), kept_note(outcome.kept));
     output::value(args.output.format, &outcome, table, || outcome.forgotten.clone())
 }
 
@@ -102,9 +111,9 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
         None => client.agents(&query).await?.total,
     };
     let new = NewAgentRestart { agents, selector, timeout_seconds };
-    let plan = format!("Restart {}.", counted(count, "agent", "agents at once"));
-    let asks = args.consent.dry_run || (new.selector.is_some() && count > 0);
-    if asks && !agree_as(args.consent, args.output.format, &new, &plan)? {
+    let plan = format!("Restart {}.", pluralize(count, "agent", "agents at once"));
+    let needs_confirmation = args.consent.dry_run || (new.selector.is_some() && count > 0);
+    if needs_confirmation && !confirm_changes_as(args.consent, args.output.format, &new, &plan)? {
         return Ok(());
     }
     let mut restart = client.restart_agents(&new).await?;
@@ -112,9 +121,9 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
     while !restart.done && !args.no_wait {
         let waiting = restart.agents.iter().filter(|agent| agent.state == "requested").count();
         if std::mem::replace(&mut shown, waiting) != waiting {
-            output::note(&format!("Waiting for {}...", counted(waiting, "agent", "agents")));
+            output::note(&format!("Waiting for {}...", pluralize(waiting, "agent", "agents")));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         restart = client.agent_restart(&restart.id).await?;
     }
     let rows = restart
@@ -123,10 +132,10 @@ pub(super) async fn restart(args: AgentsRestart, global: &Global) -> Result<(), 
         .map(|one| vec![cell(&one.name), cell(&one.host), one.state.clone(), one.instance_uid.clone()]);
     let table = || output::table(&["name", "host", "outcome", "instance_uid"], rows);
     output::value(args.output.format, &restart, table, || vec![restart.id.clone()])?;
-    verdict(&restart)
+    check_outcome(&restart)
 }
 
-fn verdict(restart: &AgentRestart) -> Result<(), Failure> {
+fn check_outcome(restart: &AgentRestart) -> Result<(), Failure> {
     let states = restart.agents.iter().map(|agent| agent.state.as_str());
     let failed: Vec<_> =
         states.filter(|state| !["requested", "restarted", "reconnected"].contains(state)).collect();
@@ -141,8 +150,8 @@ fn verdict(restart: &AgentRestart) -> Result<(), Failure> {
         Some(_) => (Kind::Failed, "See the agent's health in `muster agents show`."),
     };
     let (failed, all) = (failed.len(), restart.agents.len());
-    let text = format!("restart failed for {failed} of {}", counted(all, "agent", "agents"));
-    Err(Failure::new(if failed < all { Kind::Partly } else { kind }, text).hint(hint))
+    let text = format!("restart failed for {failed} of {}", pluralize(all, "agent", "agents"));
+    Err(Failure::new(if failed < all { Kind::Partial } else { kind }, text).hint(hint))
 }
 
 pub(super) async fn send(args: AgentsSend, global: &Global) -> Result<(), Failure> {
@@ -152,7 +161,7 @@ pub(super) async fn send(args: AgentsSend, global: &Global) -> Result<(), Failur
         None => args.data.unwrap_or_default().into_bytes(),
     };
     let client = client(&args.agent.connection, global)?;
-    let uid = whole_uid(&client, &args.agent.instance_uid).await?;
+    let uid = resolve_uid(&client, &args.agent.instance_uid).await?;
     let new = NewCustomMessage {
         capability: args.capability,
         kind: args.kind,
@@ -161,22 +170,22 @@ pub(super) async fn send(args: AgentsSend, global: &Global) -> Result<(), Failur
     let mut message = client.send_custom_message(&uid, &new).await?;
     let format = args.agent.output.format;
     if args.wait {
-        message = reply(&client, &uid, &message, timeout).await?;
+        message = wait_for_reply(&client, &uid, &message, timeout).await?;
         if format == Format::Table {
             return print_payload(&message);
         }
     }
-    let text = || format!("Queued {} for agent {uid}.", counted(message.size, "byte", "bytes"));
+    let text = || format!("Queued {} for agent {uid}.", pluralize(message.size, "byte", "bytes"));
     output::value(format, &message, text, || vec![message.sequence.to_string()])
 }
 
-async fn reply(
+async fn wait_for_reply(
     client: &Client,
     uid: &str,
     sent: &CustomMessage,
     timeout: Duration,
 ) -> Result<CustomMessage, Failure> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         let mut later = client.custom_messages(uid, sent.sequence).await?.items.into_iter();
         if let Some(reply) =
@@ -184,14 +193,14 @@ async fn reply(
         {
             return Ok(reply);
         }
-        if begun.elapsed() >= timeout {
+        if started.elapsed() >= timeout {
             return Err(Failure::new(
                 Kind::TimedOut,
                 "the message was queued, but the agent has not replied",
             )
             .hint(format!("Check later with `muster agents custom-messages {uid}`.")));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -206,22 +215,22 @@ fn print_payload(message: &CustomMessage) -> Result<(), Failure> {
     let data = payload(message).ok_or_else(too_large)?;
     let mut out = io::stdout();
     if out.is_terminal() {
-        return String::from_utf8_lossy(&data).lines().try_for_each(|line| output::line(&safe(line)));
+        return String::from_utf8_lossy(&data).lines().try_for_each(|line| output::line(&sanitize(line)));
     }
     out.write_all(&data).and_then(|()| out.flush()).map_err(|error| Failure::of(&error))
 }
 
 pub(super) async fn custom_messages(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let list = client.custom_messages(&whole_uid(&client, &args.instance_uid).await?, 0).await?;
+    let list = client.custom_messages(&resolve_uid(&client, &args.instance_uid).await?, 0).await?;
     let rows = list.items.iter().map(|one| {
         let text = payload(one).and_then(|data| String::from_utf8(data).ok());
         let start = cell(&text.map(|text| text.chars().take(60).collect()));
         vec![
             one.at.clone(),
             one.direction.replace('_', " "),
-            safe(&one.capability),
-            safe(&one.kind),
+            sanitize(&one.capability),
+            sanitize(&one.kind),
             one.size.to_string(),
             start,
         ]

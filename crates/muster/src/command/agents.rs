@@ -3,17 +3,16 @@
 use api::agents::{AgentConfig, AgentDetail, AgentPage, AgentQuery, AgentSummary, Attribute, Health};
 use api::{Client, ClientError};
 
-use super::configs::known_config;
+use super::configs::ensure_config_exists;
 use super::{agent_commands, history, labels, reach, runtime};
 use crate::cli::{AgentsArgs, AgentsList, AgentsShow, AgentsVerb, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// The longest page of the API.
-const PAGE: u32 = 500;
+/// Maximum page size of the API.
+const MAX_PAGE_SIZE: u32 = 500;
 
-/// Lists agents or shows one.
 pub(crate) fn agents(args: AgentsArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
     match args.verb {
@@ -39,7 +38,7 @@ async fn list(args: AgentsList, global: &Global) -> Result<(), Failure> {
         return print(&args, &page);
     }
     loop {
-        // The stream is opened first, so that nothing is missed between reading and listening.
+        // Subscribe before fetching, so that no change is missed in between.
         let mut events = client.events().await?;
         print(&args, &fetch(&client, &args).await?)?;
         while events.changed().await {
@@ -62,24 +61,24 @@ async fn fetch(client: &Client, args: &AgentsList) -> Result<AgentPage, Failure>
         sort: args.sort.clone(),
         ..Default::default()
     };
-    let page = every_agent(client, query, args.limit.unwrap_or(u32::MAX)).await?;
+    let page = fetch_all_agents(client, query, args.limit.unwrap_or(u32::MAX)).await?;
     if let (true, Some(config)) = (page.items.is_empty(), &args.config) {
-        known_config(client, config).await?;
+        ensure_config_exists(client, config).await?;
     }
     Ok(page)
 }
 
-/// All pages, up to the limit.
-pub(super) async fn every_agent(
+/// Fetches all pages, up to `limit` agents.
+pub(super) async fn fetch_all_agents(
     client: &Client,
     mut query: AgentQuery,
     limit: u32,
 ) -> Result<AgentPage, Failure> {
-    query.limit = Some(limit.min(PAGE));
-    let mut all = client.agents(&query).await.map_err(wrong_parameter)?;
+    query.limit = Some(limit.min(MAX_PAGE_SIZE));
+    let mut all = client.agents(&query).await.map_err(parameter_error)?;
     while all.next_cursor.is_some() && all.items.len() < limit as usize {
         query.cursor = all.next_cursor.take();
-        query.limit = Some(PAGE.min(limit - all.items.len() as u32));
+        query.limit = Some(MAX_PAGE_SIZE.min(limit - all.items.len() as u32));
         let page = client.agents(&query).await?;
         all.items.extend(page.items);
         all.next_cursor = page.next_cursor;
@@ -87,8 +86,8 @@ pub(super) async fn every_agent(
     Ok(all)
 }
 
-/// A problem with a parameter is one with the flag of the same name.
-fn wrong_parameter(error: ClientError) -> Failure {
+/// Reports an invalid query parameter as a usage error for the matching flag.
+fn parameter_error(error: ClientError) -> Failure {
     let field = match &error {
         ClientError::Problem(problem) if problem.status == 400 => problem.field.clone(),
         _ => None,
@@ -113,29 +112,29 @@ fn print(args: &AgentsList, page: &AgentPage) -> Result<(), Failure> {
 }
 
 fn row(agent: &AgentSummary) -> Vec<String> {
-    let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), safe);
+    let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), sanitize);
     vec![
         text(&agent.name),
         text(&agent.version),
         text(&agent.host),
         agent.state.clone(),
-        health_word(agent.healthy).to_owned(),
+        health_text(agent.healthy).to_owned(),
         config_text(&agent.config),
         text(&agent.last_seen),
         agent.instance_uid.clone(),
     ]
 }
 
-/// What an agent is given and how far it is with it.
+/// Formats an agent's assigned configuration and its state.
 fn config_text(config: &AgentConfig) -> String {
     match (&config.config, config.revision) {
-        (Some(name), Some(revision)) => format!("{} {revision} {}", safe(name), config.state),
+        (Some(name), Some(revision)) => format!("{} {revision} {}", sanitize(name), config.state),
         _ if config.state.is_empty() => "-".to_owned(),
         _ => config.state.clone(),
     }
 }
 
-const fn health_word(healthy: Option<bool>) -> &'static str {
+const fn health_text(healthy: Option<bool>) -> &'static str {
     match healthy {
         Some(true) => "healthy",
         Some(false) => "unhealthy",
@@ -145,19 +144,19 @@ const fn health_word(healthy: Option<bool>) -> &'static str {
 
 async fn show(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let uid = whole_uid(&client, &args.instance_uid).await?;
+    let uid = resolve_uid(&client, &args.instance_uid).await?;
     let agent = client.agent(&uid).await?;
-    output::value(args.output.format, &agent, || page(&agent), || vec![uid.clone()])
+    output::value(args.output.format, &agent, || detail_text(&agent), || vec![uid.clone()])
 }
 
 /// Resolves an agent's name, its host name, or a prefix of its instance_uid.
-pub(super) async fn whole_uid(client: &Client, text: &str) -> Result<String, Failure> {
+pub(super) async fn resolve_uid(client: &Client, text: &str) -> Result<String, Failure> {
     let prefix = text.to_lowercase();
     if text.len() == 36 && text.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-') {
         return Ok(prefix);
     }
     let query = AgentQuery { q: Some(text.to_owned()), replaced: Some(true), ..Default::default() };
-    let agents = every_agent(client, query, u32::MAX).await?.items;
+    let agents = fetch_all_agents(client, query, u32::MAX).await?.items;
     // An exact name wins over a prefix: the host `db1` is also valid hexadecimal.
     let rank = |agent: &AgentSummary| {
         let is_host = agent.host.as_ref().is_some_and(|host| host.eq_ignore_ascii_case(text));
@@ -178,36 +177,36 @@ pub(super) async fn whole_uid(client: &Client, text: &str) -> Result<String, Fai
     match agents.iter().filter(|agent| rank(agent) == Some(best)).collect::<Vec<_>>()[..] {
         [agent] => Ok(agent.instance_uid.clone()),
         ref several => Err(Failure::usage(format!("{} agents match {text:?}", several.len()))
-            .hint(format!("Give the instance_uid; see `muster agents list -q {}`.", safe(text)))),
+            .hint(format!("Give the instance_uid; see `muster agents list -q {}`.", sanitize(text)))),
     }
 }
 
-fn page(agent: &AgentDetail) -> String {
-    let head = &agent.summary;
+fn detail_text(agent: &AgentDetail) -> String {
+    let summary = &agent.summary;
     let mut lines = Vec::new();
     let mut add = |name: &str, value: Option<String>| {
-        lines.push(format!("{name:<20} {}", value.as_deref().map_or_else(|| "-".to_owned(), safe)));
+        lines.push(format!("{name:<20} {}", value.as_deref().map_or_else(|| "-".to_owned(), sanitize)));
     };
-    add("instance_uid", Some(head.instance_uid.clone()));
-    add("name", head.name.clone());
-    add("version", head.version.clone());
-    add("host", head.host.clone());
-    add("state", Some(head.state.clone()));
-    add("transport", head.transport.clone());
-    add("address", head.peer_address.clone());
-    add("connected since", head.connected_since.clone());
-    add("last seen", head.last_seen.clone());
+    add("instance_uid", Some(summary.instance_uid.clone()));
+    add("name", summary.name.clone());
+    add("version", summary.version.clone());
+    add("host", summary.host.clone());
+    add("state", Some(summary.state.clone()));
+    add("transport", summary.transport.clone());
+    add("address", summary.peer_address.clone());
+    add("connected since", summary.connected_since.clone());
+    add("last seen", summary.last_seen.clone());
     add("first seen", agent.first_seen.clone());
     add("token", agent.credential.as_ref().map(|token| format!("{} (id {})", token.label, token.id)));
-    add("capabilities", Some(head.capabilities.join(", ")));
-    add("labels", Some(labels::labels_text(&head.labels)).filter(|text| !text.is_empty()));
-    let pinned = if head.config.pinned { " (pinned)" } else { "" };
-    add("config", Some(config_text(&head.config) + pinned));
-    add("config reason", head.config.reason.clone());
+    add("capabilities", Some(summary.capabilities.join(", ")));
+    add("labels", Some(labels::labels_text(&summary.labels)).filter(|text| !text.is_empty()));
+    let pinned = if summary.config.pinned { " (pinned)" } else { "" };
+    add("config", Some(config_text(&summary.config) + pinned));
+    add("config reason", summary.config.reason.clone());
     let config = agent.remote_config_status.as_ref();
     add("remote config", config.map(|config| with_error(&config.status, config.error.as_deref())));
-    add("replaces", head.replaces.clone());
-    add("replaced by", head.replaced_by.clone());
+    add("replaces", summary.replaces.clone());
+    add("replaced by", summary.replaced_by.clone());
     let is_outdated = agent.health.is_some() && agent.summary.healthy.is_none();
     lines.push(if is_outdated { "\nhealth, as last reported" } else { "\nhealth" }.to_owned());
     match &agent.health {
@@ -218,17 +217,17 @@ fn page(agent: &AgentDetail) -> String {
     let description = &agent.description;
     lines.extend(description.identifying.iter().chain(&description.non_identifying).map(attribute_line));
     for drift in agent.drift.iter().flatten() {
-        let runs = drift.effective.as_deref().unwrap_or("nothing");
+        let effective = drift.effective.as_deref().unwrap_or("nothing");
         lines.push(format!(
             "\ndrift at {}: assigned {}, effective {}",
-            safe(&drift.path),
-            if drift.offered.is_empty() { "an empty value".to_owned() } else { safe(&drift.offered) },
-            safe(runs)
+            sanitize(&drift.path),
+            if drift.offered.is_empty() { "an empty value".to_owned() } else { sanitize(&drift.offered) },
+            sanitize(effective)
         ));
     }
     for file in agent.effective_config.iter().flat_map(|config| &config.files) {
-        lines.push(format!("\neffective config {:?} ({})", file.name, safe(&file.content_type)));
-        lines.extend(file.body.lines().map(|line| format!("  {}", safe(line))));
+        lines.push(format!("\neffective config {:?} ({})", file.name, sanitize(&file.content_type)));
+        lines.extend(file.body.lines().map(|line| format!("  {}", sanitize(line))));
     }
     lines.join("\n")
 }
@@ -238,11 +237,12 @@ fn with_error(status: &str, error: Option<&str>) -> String {
 }
 
 fn health_lines(name: &str, tree: &Health, depth: usize, lines: &mut Vec<String>) {
-    let status = if tree.status.is_empty() { String::new() } else { format!(" ({})", safe(&tree.status)) };
+    let status =
+        if tree.status.is_empty() { String::new() } else { format!(" ({})", sanitize(&tree.status)) };
     let error =
-        if tree.last_error.is_empty() { String::new() } else { format!(": {}", safe(&tree.last_error)) };
-    let name = if name.is_empty() { "agent".to_owned() } else { safe(name) };
-    lines.push(format!("{}{name}: {}{status}{error}", "  ".repeat(depth), health_word(Some(tree.healthy))));
+        if tree.last_error.is_empty() { String::new() } else { format!(": {}", sanitize(&tree.last_error)) };
+    let name = if name.is_empty() { "agent".to_owned() } else { sanitize(name) };
+    lines.push(format!("{}{name}: {}{status}{error}", "  ".repeat(depth), health_text(Some(tree.healthy))));
     for (name, component) in &tree.components {
         health_lines(name, component, depth + 1, lines);
     }
@@ -250,8 +250,8 @@ fn health_lines(name: &str, tree: &Health, depth: usize, lines: &mut Vec<String>
 
 fn attribute_line(attribute: &Attribute) -> String {
     let value = match &attribute.value {
-        serde_json::Value::String(text) => safe(text),
+        serde_json::Value::String(text) => sanitize(text),
         other => other.to_string(),
     };
-    format!("  {} = {value} ({})", safe(&attribute.key), attribute.kind)
+    format!("  {} = {value} ({})", sanitize(&attribute.key), attribute.kind)
 }

@@ -14,7 +14,7 @@ use crate::cli::alerts::{
 };
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 const RULE_HEAD: [&str; 6] = ["rule", "severity", "state", "delay", "resolve after", "description"];
 
@@ -32,11 +32,14 @@ async fn run(verb: AlertsVerb, global: &Global) -> Result<(), Failure> {
         AlertsVerb::Silence(SilenceArgs { subject, rule, project, all, seconds, comment, common }) => {
             let mut new = NewSilence::default();
             if !all {
-                (new.subject, new.rule, new.project) = (subject, rule, project);
+                new.subject = subject;
+                new.rule = rule;
+                new.project = project;
             }
-            (new.duration_seconds, new.comment) = (seconds, comment.unwrap_or_default());
+            new.duration_seconds = seconds;
+            new.comment = comment.unwrap_or_default();
             let it = client(&common.connection, global)?.create_silence(&new).await?;
-            let line = || format!("Silence {} lasts until {}.", it.id, safe(&it.until));
+            let line = || format!("Silence {} lasts until {}.", it.id, sanitize(&it.until));
             output::value(common.output.format, &it, line, || vec![it.id.to_string()])
         }
         AlertsVerb::Silences(Common { output, connection }) => {
@@ -65,7 +68,8 @@ async fn run(verb: AlertsVerb, global: &Global) -> Result<(), Failure> {
         AlertsVerb::SetRule(RuleArgs { name, enable, disable, delay, resolve_after, common }) => {
             let mut change = AlertRuleChange::default();
             change.enabled = (enable || disable).then_some(enable);
-            (change.delay_seconds, change.resolve_after_seconds) = (delay, resolve_after);
+            change.delay_seconds = delay;
+            change.resolve_after_seconds = resolve_after;
             let rule = client(&common.connection, global)?.change_alert_rule(&name, &change).await?;
             output::value(
                 common.output.format,
@@ -91,40 +95,53 @@ async fn channels(verb: ChannelsVerb, global: &Global) -> Result<(), Failure> {
         }
         ChannelsVerb::Create { name, kind, destination, route, common } => {
             let mut new = NewAlertChannel::default();
-            (new.name, new.kind, new.destination, new.route) =
-                (name, kind, read(destination)?, alert_route(route));
-            saved(&common, &client(&common.connection, global)?.create_alert_channel(&new).await?)
+            new.name = name;
+            new.kind = kind;
+            new.destination = read_destination(destination)?;
+            new.route = alert_route(route);
+
+            print_saved_channel(
+                &common,
+                &client(&common.connection, global)?.create_alert_channel(&new).await?,
+            )
         }
         ChannelsVerb::SetDestination { name, destination, common } => {
-            change.destination = Some(read(destination)?);
-            saved(&common, &client(&common.connection, global)?.change_alert_channel(&name, &change).await?)
+            change.destination = Some(read_destination(destination)?);
+            print_saved_channel(
+                &common,
+                &client(&common.connection, global)?.change_alert_channel(&name, &change).await?,
+            )
         }
         ChannelsVerb::SetRoute { name, route, common } => {
             change.route = Some(alert_route(route));
-            saved(&common, &client(&common.connection, global)?.change_alert_channel(&name, &change).await?)
+            print_saved_channel(
+                &common,
+                &client(&common.connection, global)?.change_alert_channel(&name, &change).await?,
+            )
         }
         ChannelsVerb::Test { name, common } => {
             let sent = client(&common.connection, global)?.test_alert_channel(&name).await?;
-            let line = || format!("Test message {}: {}", safe(&sent.id), safe(&sent.state));
+            let line = || format!("Test message {}: {}", sanitize(&sent.id), sanitize(&sent.state));
             output::value(common.output.format, &sent, line, || vec![sent.id.clone()])?;
-            sent.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, safe(&error))))
+            sent.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, sanitize(&error))))
         }
         ChannelsVerb::Rm { name, yes, connection } => {
             let client = client(&connection, global)?;
             if !yes {
-                confirm(&format!("Remove channel {} and its waiting messages.", safe(&name)))?;
+                confirm(&format!("Remove channel {} and its waiting messages.", sanitize(&name)))?;
             }
             client.delete_alert_channel(&name).await?;
-            output::line(&format!("Channel {} removed.", safe(&name)))
+            output::line(&format!("Channel {} removed.", sanitize(&name)))
         }
     }
 }
 
-fn read(
+fn read_destination(
     Destination { target, from, to, username, secret_stdin, smtp_ca_file }: Destination,
 ) -> Result<ChannelDestination, Failure> {
-    let input = |what| {
-        files::secret_text(std::io::stdin(), what).map(|it| it.trim_end_matches(['\r', '\n']).to_owned())
+    let input = |description| {
+        files::secret_text(std::io::stdin(), description)
+            .map(|it| it.trim_end_matches(['\r', '\n']).to_owned())
     };
     let mut it = ChannelDestination::default();
     it.url = match target.as_deref() {
@@ -139,21 +156,27 @@ fn read(
         let pem = std::fs::read_to_string(&path);
         it.ca_pem = Some(pem.map_err(|error| files::unreadable(&path.display().to_string(), &error))?);
     }
-    (it.from, it.to, it.username) = (from, to, username);
+    it.from = from;
+    it.to = to;
+    it.username = username;
     Ok(it)
 }
 
 fn alert_route(Route { min_severity, projects, hosts, agents }: Route) -> AlertRoute {
     let (mut route, mut scope) = (AlertRoute::default(), Scope::default());
-    (scope.projects, scope.hosts, scope.agents) = (projects, hosts, agents);
-    (route.min_severity, route.scope) =
-        (Some(min_severity), Some(scope).filter(|it| *it != Scope::default()));
+    scope.projects = projects;
+    scope.hosts = hosts;
+    scope.agents = agents;
+    route.min_severity = Some(min_severity);
+    route.scope = Some(scope).filter(|it| *it != Scope::default());
+
     route
 }
 
-fn saved(common: &Common, it: &SavedAlertChannel) -> Result<(), Failure> {
-    let name = safe(&it.item.name);
-    let secret = it.secret.as_ref().map(|it| format!("{}\nThis signing secret is shown once. ", safe(it)));
+fn print_saved_channel(common: &Common, it: &SavedAlertChannel) -> Result<(), Failure> {
+    let name = sanitize(&it.item.name);
+    let secret =
+        it.secret.as_ref().map(|it| format!("{}\nThis signing secret is shown once. ", sanitize(it)));
     let text = || {
         format!(
             "{}Channel {name} saved. Send a test with: muster alerts channels test {name}",
@@ -184,7 +207,7 @@ fn row(it: &Alert) -> Vec<String> {
         None if it.clear_since.is_some() => format!("{} (recovering)", it.state),
         None => it.state.clone(),
     };
-    [&state, &it.severity, &it.rule, &it.subject, &it.started_at, &it.summary].map(|it| safe(it)).to_vec()
+    [&state, &it.severity, &it.rule, &it.subject, &it.started_at, &it.summary].map(|it| sanitize(it)).to_vec()
 }
 
 fn silence_row(it: &Silence) -> Vec<String> {
@@ -193,7 +216,7 @@ fn silence_row(it: &Silence) -> Vec<String> {
     let filters: Vec<_> =
         filters.iter().filter_map(|(key, value)| Some(format!("{key} {}", value.as_ref()?))).collect();
     let matches = if filters.is_empty() { "all".to_owned() } else { filters.join(", ") };
-    [&it.id.to_string(), &matches, &it.until, &it.created_by, &it.comment].map(|it| safe(it)).to_vec()
+    [&it.id.to_string(), &matches, &it.until, &it.created_by, &it.comment].map(|it| sanitize(it)).to_vec()
 }
 
 fn rule_row(it: &AlertRule) -> Vec<String> {
@@ -202,13 +225,13 @@ fn rule_row(it: &AlertRule) -> Vec<String> {
     };
     let state = if it.enabled { "enabled" } else { "disabled" }.to_owned();
     let (delay, resolve_after) = (time(it.delay_seconds), time(it.resolve_after_seconds));
-    [&it.name, &it.severity, &state, &delay, &resolve_after, &it.description].map(|it| safe(it)).to_vec()
+    [&it.name, &it.severity, &state, &delay, &resolve_after, &it.description].map(|it| sanitize(it)).to_vec()
 }
 
 fn channel_row(it: &AlertChannel) -> Vec<String> {
     let scope = it.scope.as_ref().map_or_else(|| "all".to_owned(), Scope::to_string);
     let last = it.last_delivery.as_ref().map_or_else(|| "none".to_owned(), super::webhooks::state);
     [&it.name, &it.kind, &it.destination, &it.min_severity, &scope, &it.pending.to_string(), &last]
-        .map(|it| safe(it))
+        .map(|it| sanitize(it))
         .to_vec()
 }

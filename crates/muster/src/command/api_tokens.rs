@@ -9,9 +9,9 @@ use crate::cli::Global;
 use crate::cli::access::{ApiTokensArgs, ApiTokensCreate, ApiTokensList, ApiTokensRevoke, ApiTokensVerb};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Lists, makes and revokes API tokens.
+/// Lists, creates and revokes API tokens.
 pub(crate) fn api_tokens(args: ApiTokensArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
     match args.verb {
@@ -36,9 +36,9 @@ fn row(ScopedApiToken { item: token, scope, .. }: &ScopedApiToken) -> Vec<String
     let or_never = |text: &Option<String>| text.clone().unwrap_or_else(|| "never".to_owned());
     vec![
         token.id.clone(),
-        safe(&token.label),
+        sanitize(&token.label),
         token.role.clone(),
-        safe(&token.created_by),
+        sanitize(&token.created_by),
         if token.revoked_at.is_some() { "revoked" } else { "valid" }.to_owned(),
         token.created_at.clone(),
         or_never(&token.expires_at),
@@ -50,15 +50,18 @@ fn row(ScopedApiToken { item: token, scope, .. }: &ScopedApiToken) -> Vec<String
 async fn create(args: ApiTokensCreate, global: &Global) -> Result<(), Failure> {
     let ApiTokensCreate { label, role, expires, output, connection, scope } = args;
     let mut new = NewScopedApiToken::default();
-    (new.label, new.role, new.expires_in, new.scope) =
-        (label, role.as_str().to_owned(), expires, scope.scope());
+    new.label = label;
+    new.role = role.as_str().to_owned();
+    new.expires_in = expires;
+    new.scope = scope.scope();
+
     let created = client(&connection, global)?.create_scoped_api_token(&new).await?;
     let table = || {
         format!(
             "{}\nThis token ({}, id {}, {}) is shown once. Set MUSTER_TOKEN for the CLI, or send it as: \
              Authorization: Bearer <token>",
             created.token,
-            safe(&created.item.item.label),
+            sanitize(&created.item.item.label),
             created.item.item.id,
             created.item.item.role
         )
@@ -73,7 +76,7 @@ async fn revoke(args: ApiTokensRevoke, global: &Global) -> Result<(), Failure> {
     let token =
         token.ok_or_else(|| Failure::new(Kind::NotFound, format!("API token {} not found", args.id)))?;
     if !args.yes {
-        let (label, owner) = (safe(&token.label), safe(&token.created_by));
+        let (label, owner) = (sanitize(&token.label), sanitize(&token.created_by));
         confirm(&format!(
             "Revoke API token {} ({label}) of {owner}: it stops working immediately.",
             token.id

@@ -1,12 +1,12 @@
-//! `muster backup` and `muster restore`: on the machine of the data, without the API.
+//! `muster backup` and `muster restore`. Both work directly on the stored data, without the API.
 
 use control_plane::archive::{self, ArchiveError, Counts};
 
 use crate::cli::operations::{BackupArgs, RestoreArgs};
 use crate::failure::{Failure, Kind};
-use crate::output::{self, counted};
+use crate::output::{self, pluralize};
 
-fn failed(error: ArchiveError) -> Failure {
+fn to_failure(error: ArchiveError) -> Failure {
     match &error {
         ArchiveError::NoDatabase(_) => Failure::new(Kind::NotFound, error.to_string()),
         ArchiveError::File { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
@@ -17,8 +17,8 @@ fn failed(error: ArchiveError) -> Failure {
     }
 }
 
-/// What there is in a database, in words; agents also when there are none.
-fn contents(counts: &Counts) -> String {
+/// Summarises a database's contents. Zero counts are omitted, except for agents.
+fn describe_counts(counts: &Counts) -> String {
     let Counts { agents, configs, hosts, projects, services } = *counts;
     let rest = [
         (configs, "configuration", "configurations"),
@@ -28,21 +28,27 @@ fn contents(counts: &Counts) -> String {
     ];
     let rest = rest.into_iter().filter(|(count, ..)| *count > 0);
     let all = std::iter::once((agents, "agent", "agents")).chain(rest);
-    all.map(|(count, one, many)| counted(count, one, many)).collect::<Vec<_>>().join(", ")
+    all.map(|(count, one, many)| pluralize(count, one, many)).collect::<Vec<_>>().join(", ")
 }
 
 /// `muster backup`.
 pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
-    let made = archive::backup(&args.storage.check(&args.data_dir)?, &args.to, env!("CARGO_PKG_VERSION"))
-        .map_err(failed)?;
-    let mut lines = vec![format!("{}: {}, {} bytes", args.to.display(), contents(&made.counts), made.bytes)];
+    let backup_info =
+        archive::backup(&args.storage.check(&args.data_dir)?, &args.to, env!("CARGO_PKG_VERSION"))
+            .map_err(to_failure)?;
+    let mut lines = vec![format!(
+        "{}: {}, {} bytes",
+        args.to.display(),
+        describe_counts(&backup_info.counts),
+        backup_info.bytes
+    )];
     lines.push(
         "The backup is not encrypted: anyone who has it can read configurations and Compose files, \
          including inline secrets,"
             .into(),
     );
     lines.push("and agent reports. Protect it like the server's disk.".into());
-    if let Some(key) = made.key_id {
+    if let Some(key) = backup_info.key_id {
         lines.push(format!(
             "Only project secrets and configs, registry passwords and the server's own secrets are \
              encrypted, with key {key}."
@@ -57,13 +63,13 @@ pub(crate) fn backup(args: &BackupArgs) -> Result<(), Failure> {
 /// `muster restore`.
 pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let storage = args.storage.check(&args.data_dir)?;
-    let restored = archive::restore(&args.file, &storage, args.key_file.as_deref()).map_err(failed)?;
+    let restored = archive::restore(&args.file, &storage, args.key_file.as_deref()).map_err(to_failure)?;
     let directory = args.data_dir.display();
     let mut lines = vec![format!(
         "{directory}: {}, as of {} (muster {})",
-        contents(&restored.counts),
+        describe_counts(&restored.counts),
         restored.made_at,
-        output::safe(&restored.build)
+        output::sanitize(&restored.build)
     )];
     let is_postgres = args.storage.database.database_url.as_ref().is_some_and(|url| !url.expose().is_empty());
     let mut start = format!("muster server --data-dir {directory}");
@@ -74,11 +80,11 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         (Some(key), None) if is_postgres => {
             lines.push(format!(
                 "Start it with the file of key {}: {start} --key-file FILE",
-                output::safe(&key)
+                output::sanitize(&key)
             ));
         }
         (Some(key), None) => {
-            let key = output::safe(&key);
+            let key = output::sanitize(&key);
             lines.push(format!(
                 "Put the key file (key {key}) at {directory}/master.key, or pass it with --key-file."
             ));

@@ -1,5 +1,5 @@
-//! `muster assignments create|set-revision|rollback|retry|set`: who gets what from now on. Each shows whom it reaches before anything is
-//! changed, and says so when that is nobody.
+//! `muster assignments create|set-revision|rollback|retry|set`. Each previews the affected agents before it changes
+//! anything, and warns if there are none.
 
 use api::Client;
 use api::assignments::{
@@ -12,26 +12,26 @@ use model::Selector;
 use model::assignment::slot::{LAYER_PREFIX, PACKAGE_PREFIX};
 
 use super::assignments::{find, plan, request};
-use super::configs::difference;
-use super::consent::agree_as;
-use super::impact::lead;
+use super::configs::format_diff;
+use super::consent::confirm_changes_as;
+use super::impact::with_impact;
 use super::reach::{self, selector_text};
 use super::rollout::{self, finish};
 use crate::cli::{AssignmentsCreate, AssignmentsSet, Consent, Format, Global, RolloutArgs};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Agents that a plan names.
-const NAMED: u32 = 10;
-/// A rollout changes its assignment with every batch: so often a change is tried on the newer version.
-const TRIES: usize = 5;
+/// Maximum number of agents listed in a plan.
+const MAX_LISTED_AGENTS: u32 = 10;
+/// Maximum attempts after version conflicts, which occur because a rollout updates its assignment with every batch.
+const MAX_ATTEMPTS: usize = 5;
 
-async fn looked_at(client: &Client, asked: &StagedPreview) -> Result<ImpactPreview, Failure> {
-    let preview = client.impact_preview(asked).await?;
+async fn fetch_preview(client: &Client, preview_request: &StagedPreview) -> Result<ImpactPreview, Failure> {
+    let preview = client.impact_preview(preview_request).await?;
     let checked = &preview.checked;
     super::components::warn(&checked.missing_components);
-    if let Some(text) = reach::nobody(&checked.preview) {
+    if let Some(text) = reach::no_agents_warning(&checked.preview) {
         output::warning(&text);
     }
     if checked.strategy.canary.as_ref().is_some_and(|canary| !canary.is_empty())
@@ -42,12 +42,17 @@ async fn looked_at(client: &Client, asked: &StagedPreview) -> Result<ImpactPrevi
     Ok(preview)
 }
 
-/// Shows the plan, with `head` between what it destroys and whom it reaches, and asks.
-fn agree(consent: Consent, format: Format, preview: &ImpactPreview, head: &str) -> Result<bool, Failure> {
+/// Shows the plan, with `head` between its destructive effects and the affected agents, and asks for confirmation.
+fn confirm_plan(
+    consent: Consent,
+    format: Format,
+    preview: &ImpactPreview,
+    head: &str,
+) -> Result<bool, Failure> {
     let gates = rollout::stages::gates(preview.gates.as_ref(), "can validate it first");
-    let plan = lead(&preview.impact, consent, &format!("{head}\n{}{gates}", plan(&preview.checked)));
-    let agreed = agree_as(consent, format, preview, &plan)?;
-    preview.gates.iter().for_each(rollout::stages::warn_of_blind_gates);
+    let plan = with_impact(&preview.impact, consent, &format!("{head}\n{}{gates}", plan(&preview.checked)));
+    let agreed = confirm_changes_as(consent, format, preview, &plan)?;
+    preview.gates.iter().for_each(rollout::stages::warn_of_uncovered_gates);
     Ok(agreed)
 }
 
@@ -64,19 +69,27 @@ fn label(versions: &[PackageVersion], revision: u32) -> String {
 
 pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(), Failure> {
     let limit = rollout::limit(&args.waiting)?;
-    let asked = request(&args.target, NAMED)?;
+    let preview_request = request(&args.target, MAX_LISTED_AGENTS)?;
     let client = client(&args.connection, global)?;
-    let versions = versions(&client, &asked.config).await?;
+    let versions = versions(&client, &preview_request.config).await?;
     let latest = match versions.first() {
         Some(version) => version.revision,
-        None => client.config(asked.config.trim_start_matches(LAYER_PREFIX)).await?.value.summary.revision,
+        None => {
+            client
+                .config(preview_request.config.trim_start_matches(LAYER_PREFIX))
+                .await?
+                .value
+                .summary
+                .revision
+        }
     };
-    let revision = asked.revision.unwrap_or(latest);
-    let asked = StagedPreview { revision: Some(revision), ..asked };
-    let preview = looked_at(&client, &asked).await?;
-    let to = selector_text(&asked.selector);
-    let head = format!("Assign {} {} to {to}.", safe(&asked.config), label(&versions, revision));
-    if !agree(args.consent, args.output.format, &preview, &head)? {
+    let revision = preview_request.revision.unwrap_or(latest);
+    let preview_request = StagedPreview { revision: Some(revision), ..preview_request };
+    let preview = fetch_preview(&client, &preview_request).await?;
+    let to = selector_text(&preview_request.selector);
+    let head =
+        format!("Assign {} {} to {to}.", sanitize(&preview_request.config), label(&versions, revision));
+    if !confirm_plan(args.consent, args.output.format, &preview, &head)? {
         return Ok(());
     }
     let StagedPreview {
@@ -88,21 +101,21 @@ pub(super) async fn create(args: AssignmentsCreate, global: &Global) -> Result<(
         strategy,
         assignment: _,
         limit: _,
-    } = asked;
+    } = preview_request;
     let new = StagedAssignment { config, revision, selector, priority, batch_percent, strategy };
-    let made = client.create_staged_assignment(&new).await?;
-    finish(&client, args.output.format, "created", made, limit).await
+    let created = client.create_staged_assignment(&new).await?;
+    finish(&client, args.output.format, "created", created, limit).await
 }
 
 /// The revision that a rollout goes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Goal {
+pub(super) enum TargetRevision {
     Number(u32),
     Previous,
     Current,
 }
 
-impl Goal {
+impl TargetRevision {
     fn resolve(self, one: &Assignment) -> Result<u32, Failure> {
         match self {
             Self::Number(number) => Ok(number),
@@ -117,62 +130,67 @@ impl Goal {
     }
 }
 
-pub(super) async fn set_revision(args: RolloutArgs, goal: Goal, global: &Global) -> Result<(), Failure> {
+pub(super) async fn set_revision(
+    args: RolloutArgs,
+    goal: TargetRevision,
+    global: &Global,
+) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let limit = rollout::limit(&args.waiting)?;
-    let one = changeable(find(&client, &args.id).await?.value)?;
+    let one = ensure_changeable(find(&client, &args.id).await?.value)?;
     let versions = versions(&client, &one.config).await?;
     let (from, mut revision) = (one.revision, goal.resolve(&one)?);
-    if goal == Goal::Previous {
+    if goal == TargetRevision::Previous {
         // Deleted versions leave gaps in a package's revisions.
         revision =
             versions.iter().map(|one| one.revision).find(|number| *number <= revision).unwrap_or(revision);
     }
-    // The server goes back all at once unless told otherwise.
-    let is_back = revision < from;
+    // The server rolls back in a single batch by default.
+    let is_rollback = revision < from;
     let strategy = args.strategy.request();
     let default = match goal {
         _ if strategy.stages.is_some() => None,
-        Goal::Current => {
+        TargetRevision::Current => {
             let status = client.assignment_status(&one.id).await?;
             status
                 .rollout_batch_percent
                 .filter(|_| status.rollout_strategy.stages.as_ref().is_none_or(Vec::is_empty))
         }
-        _ => is_back.then_some(100),
+        _ => is_rollback.then_some(100),
     };
     let batch_percent = args.batch_percent.or(default);
-    let asked = StagedPreview { revision: Some(revision), batch_percent, strategy, ..as_it_is(&one) };
-    let preview = looked_at(&client, &asked).await?;
-    let subject = format!("assignment {} ({})", one.id, safe(&one.config));
+    let preview_request =
+        StagedPreview { revision: Some(revision), batch_percent, strategy, ..preview_of(&one) };
+    let preview = fetch_preview(&client, &preview_request).await?;
+    let subject = format!("assignment {} ({})", one.id, sanitize(&one.config));
     let head = if !versions.is_empty() {
         format!(
             "Roll out {} for {subject}, which is at {}.",
             label(&versions, revision),
             label(&versions, from)
         )
-    } else if goal == Goal::Current {
+    } else if goal == TargetRevision::Current {
         format!(
             "Retry {subject}: offer revision {revision} again to failed agents that rolled themselves back."
         )
     } else {
         let diff =
             client.diff_revisions(&one.config, DiffQuery { from: Some(from), to: Some(revision) }).await?;
-        let verb = if is_back { "Roll back" } else { "Bring" };
-        format!("{verb} {subject} from revision {from} to {revision}.\n{}", difference(&diff))
+        let verb = if is_rollback { "Roll back" } else { "Bring" };
+        format!("{verb} {subject} from revision {from} to {revision}.\n{}", format_diff(&diff))
     };
-    if !agree(args.consent, args.output.format, &preview, &(head + "\n"))? {
+    if !confirm_plan(args.consent, args.output.format, &preview, &(head + "\n"))? {
         return Ok(());
     }
-    let set = StagedRevision { revision, batch_percent, strategy: asked.strategy };
-    // Not for one version only: a rollout that moves changes it with each batch, and a roll back must not wait.
+    let set = StagedRevision { revision, batch_percent, strategy: preview_request.strategy };
+    // No `If-Match`: a running rollout changes the version with each batch, and a rollback must not wait.
     let changed = client.set_staged_revision(&one.id, &set).await?;
-    let what = format!("is {}", changed.state);
-    finish(&client, args.output.format, &what, changed, limit).await
+    let status_text = format!("is {}", changed.state);
+    finish(&client, args.output.format, &status_text, changed, limit).await
 }
 
-/// What would happen if an assignment were made anew as it is.
-fn as_it_is(one: &Assignment) -> StagedPreview {
+/// Builds a preview request from an assignment's current settings.
+fn preview_of(one: &Assignment) -> StagedPreview {
     StagedPreview {
         config: one.config.clone(),
         revision: Some(one.revision),
@@ -181,11 +199,11 @@ fn as_it_is(one: &Assignment) -> StagedPreview {
         batch_percent: None,
         strategy: RolloutStrategy::default(),
         assignment: Some(one.id.clone()),
-        limit: Some(NAMED),
+        limit: Some(MAX_LISTED_AGENTS),
     }
 }
 
-fn changeable(one: Assignment) -> Result<Assignment, Failure> {
+fn ensure_changeable(one: Assignment) -> Result<Assignment, Failure> {
     if one.state == "clearing" {
         let text = format!("assignment {} is being cleared and can no longer be changed", one.id);
         return Err(Failure::new(Kind::Conflict, text).hint("Create a new one: muster assignments create"));
@@ -194,17 +212,17 @@ fn changeable(one: Assignment) -> Result<Assignment, Failure> {
 }
 
 pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Failure> {
-    let selector = reach::chosen(args.selector.as_deref(), args.all)?;
+    let selector = reach::optional_selector(args.selector.as_deref(), args.all)?;
     let client = client(&args.connection, global)?;
-    let answer = find(&client, &args.id).await?;
-    let (tag, one) = (answer.tag, changeable(answer.value)?);
+    let response = find(&client, &args.id).await?;
+    let (tag, one) = (response.tag, ensure_changeable(response.value)?);
     let status = client.assignment_status(&one.id).await?;
     let has_stages = [&status.strategy, &status.rollout_strategy]
         .iter()
-        .any(|how| how.stages.iter().flatten().next().is_some());
+        .any(|strategy| strategy.stages.iter().flatten().next().is_some());
     let in_effect = status.rollout_batch_percent.unwrap_or(one.batch_percent);
     let patch = StagedPatch {
-        selector: selector.filter(|text| !is_same(text, &one.selector)),
+        selector: selector.filter(|text| !is_same_selector(text, &one.selector)),
         priority: args.priority.filter(|priority| *priority != one.priority),
         batch_percent: args
             .batch_percent
@@ -214,30 +232,31 @@ pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Fai
     if patch == StagedPatch::default() {
         return finish(&client, args.output.format, "unchanged", one, None).await;
     }
-    let before = as_it_is(&one);
-    let asked = StagedPreview {
+    let before = preview_of(&one);
+    let preview_request = StagedPreview {
         selector: patch.selector.clone().unwrap_or(before.selector),
         priority: patch.priority.or(before.priority),
         batch_percent: patch.batch_percent,
         strategy: patch.strategy.clone(),
-        ..as_it_is(&one)
+        ..preview_of(&one)
     };
-    let preview = looked_at(&client, &asked).await?;
-    if !agree(args.consent, args.output.format, &preview, &told(&one, &patch, status.layer))? {
+    let preview = fetch_preview(&client, &preview_request).await?;
+    if !confirm_plan(args.consent, args.output.format, &preview, &describe_patch(&one, &patch, status.layer))?
+    {
         return Ok(());
     }
     let changed = change(&client, &one, tag, &patch).await?;
     finish(&client, args.output.format, "changed", changed, None).await
 }
 
-pub(super) fn is_same(text: &str, selector: &str) -> bool {
+pub(super) fn is_same_selector(text: &str, selector: &str) -> bool {
     Selector::parse(text).is_ok_and(|parsed| Selector::parse(selector) == Ok(parsed))
 }
 
-/// What an assignment was and is to be, a line for each.
-fn told(one: &Assignment, patch: &StagedPatch, is_layer: bool) -> String {
+/// Describes a patch, one line per changed setting.
+fn describe_patch(one: &Assignment, patch: &StagedPatch, is_layer: bool) -> String {
     let StagedPatch { selector, priority, batch_percent, strategy } = patch;
-    let mut lines = vec![format!("Change assignment {} ({}).", one.id, safe(&one.config))];
+    let mut lines = vec![format!("Change assignment {} ({}).", one.id, sanitize(&one.config))];
     if let Some(selector) = selector {
         lines.push(format!("selector: {} -> {}", selector_text(&one.selector), selector_text(selector)));
         lines.push(String::from(match is_layer {
@@ -257,22 +276,22 @@ fn told(one: &Assignment, patch: &StagedPatch, is_layer: bool) -> String {
     lines.join("\n")
 }
 
-/// Makes the change on the version that was shown. A rollout that went on meanwhile is no reason to refuse it, another
-/// change by somebody is.
+/// Applies the patch to the version that was shown. Retries if only the rollout progressed in the meantime, and fails
+/// if someone changed the settings.
 async fn change(
     client: &Client,
     shown: &Assignment,
     mut tag: Option<String>,
     patch: &StagedPatch,
 ) -> Result<Assignment, Failure> {
-    for _ in 1..TRIES {
+    for _ in 1..MAX_ATTEMPTS {
         match client.change_staged_assignment(&shown.id, tag.as_deref(), patch).await {
             Err(error) if error.status() == Some(412) => {
-                let now = client.assignment(&shown.id).await?;
-                if !is_as_shown(shown, &now.value) {
+                let current = client.assignment(&shown.id).await?;
+                if !has_same_settings(shown, &current.value) {
                     return Err(error.into());
                 }
-                tag = now.tag;
+                tag = current.tag;
             }
             other => return Ok(other?),
         }
@@ -280,7 +299,7 @@ async fn change(
     Ok(client.change_staged_assignment(&shown.id, tag.as_deref(), patch).await?)
 }
 
-fn is_as_shown(shown: &Assignment, now: &Assignment) -> bool {
-    let said = |one: &Assignment| (one.selector.clone(), one.priority, one.batch_percent, one.revision);
-    said(shown) == said(now)
+fn has_same_settings(shown: &Assignment, current: &Assignment) -> bool {
+    let settings = |one: &Assignment| (one.selector.clone(), one.priority, one.batch_percent, one.revision);
+    settings(shown) == settings(current)
 }

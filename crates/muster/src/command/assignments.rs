@@ -1,4 +1,5 @@
-//! `muster assignments`: look at them. Changing them is [`super::assign`], stopping rollouts [`super::steer`].
+//! `muster assignments`: the read-only commands. Changes are in `super::assign`, and rollout control is in
+//! `super::steer`.
 
 use api::assignments::{
     AssignedAgent, AssignedPage, AssignedQuery, Assignment, AssignmentQuery, AssignmentStatus,
@@ -8,8 +9,8 @@ use api::components::CheckedPreview;
 use api::{Answer, Client};
 use model::assignment::slot::LAYER_PREFIX;
 
-use super::assign::Goal;
-use super::configs::known_config;
+use super::assign::TargetRevision;
+use super::configs::ensure_config_exists;
 use super::reach::{self, selector_text};
 use super::{assign, impact, rollout, runtime, steer};
 use crate::cli::{
@@ -18,12 +19,11 @@ use crate::cli::{
 };
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
-/// The longest page of the API.
-const PAGE: u32 = 500;
+/// Maximum page size of the API.
+const MAX_PAGE_SIZE: u32 = 500;
 
-/// Works on assignments.
 pub(crate) fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
     match args.verb {
@@ -32,14 +32,18 @@ pub(crate) fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), 
         AssignmentsVerb::Agents(args) => runtime.block_on(agents(args, global)),
         AssignmentsVerb::Preview(args) => runtime.block_on(preview(args, global)),
         AssignmentsVerb::Create(args) => runtime.block_on(assign::create(args, global)),
-        AssignmentsVerb::SetRevision(args) => {
-            runtime.block_on(assign::set_revision(args.rollout, Goal::Number(args.revision), global))
-        }
+        AssignmentsVerb::SetRevision(args) => runtime.block_on(assign::set_revision(
+            args.rollout,
+            TargetRevision::Number(args.revision),
+            global,
+        )),
         AssignmentsVerb::Rollback(args) => {
-            let goal = args.revision.map_or(Goal::Previous, Goal::Number);
+            let goal = args.revision.map_or(TargetRevision::Previous, TargetRevision::Number);
             runtime.block_on(assign::set_revision(args.rollout, goal, global))
         }
-        AssignmentsVerb::Retry(args) => runtime.block_on(assign::set_revision(args, Goal::Current, global)),
+        AssignmentsVerb::Retry(args) => {
+            runtime.block_on(assign::set_revision(args, TargetRevision::Current, global))
+        }
         AssignmentsVerb::Set(args) => runtime.block_on(assign::set(args, global)),
         AssignmentsVerb::Pause(args) => runtime.block_on(steer::pause(args, global)),
         AssignmentsVerb::Resume(args) => runtime.block_on(steer::resume(args, global)),
@@ -55,7 +59,7 @@ async fn list(args: AssignmentsList, global: &Global) -> Result<(), Failure> {
         return print(&args, &fetch(&client, &args).await?);
     }
     loop {
-        // The stream is opened first, so that nothing is missed between reading and listening.
+        // Subscribe before fetching, so that no change is missed in between.
         let mut events = client.events().await?;
         print(&args, &fetch(&client, &args).await?)?;
         while events.changed().await {
@@ -66,7 +70,7 @@ async fn list(args: AssignmentsList, global: &Global) -> Result<(), Failure> {
     }
 }
 
-/// The assignment that is meant: by its id, or by its configuration if only one gives that.
+/// Finds an assignment by ID, or by configuration name if exactly one assignment uses it.
 pub(super) async fn find(client: &Client, text: &str) -> Result<Answer<Assignment>, Failure> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(client.assignment(text).await?);
@@ -81,7 +85,7 @@ pub(super) async fn find(client: &Client, text: &str) -> Result<Answer<Assignmen
         }
         several => {
             let ids: Vec<_> = several.iter().map(|one| one.id.as_str()).collect();
-            let text = format!("several assignments use {}: {}", safe(text), ids.join(", "));
+            let text = format!("several assignments use {}: {}", sanitize(text), ids.join(", "));
             Err(Failure::usage(text).hint("Specify the assignment ID."))
         }
     }
@@ -89,7 +93,7 @@ pub(super) async fn find(client: &Client, text: &str) -> Result<Answer<Assignmen
 
 async fn fetch(client: &Client, args: &AssignmentsList) -> Result<AssignmentStatusPage, Failure> {
     let (config, state) = (args.config.clone(), args.state.clone());
-    let mut query = AssignmentQuery { config, state, limit: Some(PAGE), cursor: None };
+    let mut query = AssignmentQuery { config, state, limit: Some(MAX_PAGE_SIZE), cursor: None };
     let mut all = client.assignment_statuses(&query).await?;
     while all.next_cursor.is_some() {
         query.cursor = all.next_cursor.take();
@@ -98,7 +102,7 @@ async fn fetch(client: &Client, args: &AssignmentsList) -> Result<AssignmentStat
         all.next_cursor = page.next_cursor;
     }
     if let (true, Some(config)) = (all.items.is_empty(), &args.config) {
-        known_config(client, config).await?;
+        ensure_config_exists(client, config).await?;
     }
     Ok(all)
 }
@@ -123,7 +127,7 @@ fn print(args: &AssignmentsList, page: &AssignmentStatusPage) -> Result<(), Fail
 }
 
 fn config_text(one: &AssignmentStatus) -> String {
-    safe(&one.config) + if one.layer { " (layer)" } else { "" }
+    sanitize(&one.config) + if one.layer { " (layer)" } else { "" }
 }
 
 fn row(one: &AssignmentStatus) -> Vec<String> {
@@ -148,10 +152,10 @@ fn row(one: &AssignmentStatus) -> Vec<String> {
 async fn show(args: AssignmentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let one = client.assignment_status(&find(&client, &args.id).await?.value.id).await?;
-    output::value(args.output.format, &one, || page(&one), || vec![one.id.clone()])
+    output::value(args.output.format, &one, || detail_text(&one), || vec![one.id.clone()])
 }
 
-fn page(one: &AssignmentStatus) -> String {
+fn detail_text(one: &AssignmentStatus) -> String {
     let settled = one.settled_revision.map_or_else(|| "-".to_owned(), |number| number.to_string());
     let batches = match one.rollout_batch_percent.filter(|percent| *percent != one.batch_percent) {
         _ if one.rollout_strategy.stages.as_ref().is_some_and(|stages| !stages.is_empty()) => {
@@ -170,7 +174,7 @@ fn page(one: &AssignmentStatus) -> String {
         ("batches", batches),
         ("strategy", rollout::stages::strategy(&one.rollout_strategy)),
         ("progress", rollout::progress(one)),
-        ("created", format!("{} by {}", one.created_at, safe(&one.created_by))),
+        ("created", format!("{} by {}", one.created_at, sanitize(&one.created_by))),
         ("updated", one.updated_at.clone()),
     ];
     if let Some(pause) = &one.pause {
@@ -188,7 +192,7 @@ fn page(one: &AssignmentStatus) -> String {
 async fn agents(args: AssignmentsAgents, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let id = find(&client, &args.id).await?.value.id;
-    let mut query = AssignedQuery { state: args.state.clone(), limit: Some(PAGE), cursor: None };
+    let mut query = AssignedQuery { state: args.state.clone(), limit: Some(MAX_PAGE_SIZE), cursor: None };
     let mut all: AssignedPage = client.assigned_agents(&id, &query).await?;
     while all.next_cursor.is_some() {
         query.cursor = all.next_cursor.take();
@@ -208,7 +212,7 @@ async fn agents(args: AssignmentsAgents, global: &Global) -> Result<(), Failure>
 }
 
 fn agent_row(agent: &AssignedAgent) -> Vec<String> {
-    let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), safe);
+    let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), sanitize);
     vec![
         text(&agent.name),
         text(&agent.host),
@@ -238,18 +242,18 @@ pub(super) fn request(target: &Target, limit: u32) -> Result<StagedPreview, Fail
 
 async fn preview(args: AssignmentsPreview, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let answer = client.impact_preview(&request(&args.target, args.limit)?).await?;
-    let checked = &answer.checked;
+    let response = client.impact_preview(&request(&args.target, args.limit)?).await?;
+    let checked = &response.checked;
     super::components::warn(&checked.missing_components);
     let preview = &checked.preview;
-    if let Some(text) = reach::nobody(preview) {
+    if let Some(text) = reach::no_agents_warning(preview) {
         output::warning(&text);
     }
     let names = || preview.agents.iter().map(|agent| agent.instance_uid.clone()).collect();
-    output::value(args.output.format, &answer, || impact::text(&answer.impact) + &plan(checked), names)
+    output::value(args.output.format, &response, || impact::text(&response.impact) + &plan(checked), names)
 }
 
-/// What would happen, in one sentence, and the agents that were asked for.
+/// Summarises a preview in one sentence, followed by a table of the listed agents.
 pub(super) fn plan(checked: &CheckedPreview) -> String {
     let preview = &checked.preview;
     if preview.matched == 0 {
@@ -257,27 +261,27 @@ pub(super) fn plan(checked: &CheckedPreview) -> String {
     }
     let Preview { matched, gets, changes, offline, incapable, outranked, overridden, batches, agents, total } =
         preview;
-    let back = ("is offline and gets it on reconnect", "are offline and get it on reconnect");
+    let offline_text = ("is offline and gets it on reconnect", "are offline and get it on reconnect");
     let mut text = format!(
         "{}: {}, {}, in {}. {}, {incapable} cannot be configured, {}, {}.",
-        counted(*matched, "agent matches", "agents match"),
-        counted(*gets, "gets it", "get it"),
-        counted(*changes, "of them changes", "of them change"),
-        counted(*batches, "batch", "batches"),
-        counted(*offline, back.0, back.1),
-        counted(*outranked, "has a higher-priority assignment", "have a higher-priority assignment"),
-        counted(*overridden, "is pinned", "are pinned"),
+        pluralize(*matched, "agent matches", "agents match"),
+        pluralize(*gets, "gets it", "get it"),
+        pluralize(*changes, "of them changes", "of them change"),
+        pluralize(*batches, "batch", "batches"),
+        pluralize(*offline, offline_text.0, offline_text.1),
+        pluralize(*outranked, "has a higher-priority assignment", "have a higher-priority assignment"),
+        pluralize(*overridden, "is pinned", "are pinned"),
     );
     text.push_str(&rollout::stages::plan(&checked.stages, &checked.strategy));
     if agents.is_empty() {
         return text;
     }
     let rows = agents.iter().map(|agent| {
-        let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), safe);
+        let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), sanitize);
         let now = agent
             .now
             .as_ref()
-            .map_or_else(|| "-".to_owned(), |now| format!("{} {}", safe(&now.config), now.revision));
+            .map_or_else(|| "-".to_owned(), |now| format!("{} {}", sanitize(&now.config), now.revision));
         let (name, host, reason) = (text(&agent.name), text(&agent.host), text(&agent.reason));
         vec![
             name,

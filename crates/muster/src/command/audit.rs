@@ -1,4 +1,4 @@
-//! `muster audit`: who changed what, as a table or as a file of all entries. What an entry says is in `api::audit`.
+//! `muster audit`: lists or exports the audit log. `api::audit` defines the entries.
 
 use std::io::{self, Write};
 use std::time::SystemTime;
@@ -14,22 +14,22 @@ use crate::cli::Global;
 use crate::cli::access::{AuditArgs, ExportFormat};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Entries that are asked for at once.
-const PAGE: u32 = 500;
+/// Number of entries per request.
+const PAGE_SIZE: u32 = 500;
 
-/// Lists the audit trail, or prints it as a file.
+/// Lists or exports the audit log.
 pub(crate) fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
     let AuditArgs { actor, action, object, since, until, limit, export, output, connection } = args;
     let now = SystemTime::now();
-    let since = since.map(|text| moment("since", &text, now)).transpose()?;
-    let until = until.map(|text| moment("until", &text, now)).transpose()?;
+    let since = since.map(|text| parse_time("since", &text, now)).transpose()?;
+    let until = until.map(|text| parse_time("until", &text, now)).transpose()?;
     let filter = AuditFilter { actor, action, object, since, until };
     let client = client(&connection, global)?;
     runtime()?.block_on(async {
         match export {
-            Some(format) => print(&client, &filter, format).await,
+            Some(format) => write_export(&client, &filter, format).await,
             None => {
                 let page = read(&client, &filter, limit).await?;
                 let table = || {
@@ -47,8 +47,8 @@ pub(crate) fn audit(args: AuditArgs, global: &Global) -> Result<(), Failure> {
     })
 }
 
-/// A moment as the API takes it, from one that is written out or from how long ago it was.
-pub(super) fn moment(flag: &str, text: &str, now: SystemTime) -> Result<String, Failure> {
+/// Converts a timestamp or a relative duration to an RFC 3339 timestamp.
+pub(super) fn parse_time(flag: &str, text: &str, now: SystemTime) -> Result<String, Failure> {
     if let Some(ago) = control_plane::config::parse_duration(text) {
         let then = OffsetDateTime::from(now).checked_sub(ago.try_into().unwrap_or(time::Duration::ZERO));
         let then =
@@ -62,13 +62,13 @@ pub(super) fn moment(flag: &str, text: &str, now: SystemTime) -> Result<String, 
     }
 }
 
-/// As many pages as it takes.
+/// Fetches pages until there are `limit` entries or no more.
 async fn read(client: &api::Client, filter: &AuditFilter, limit: u32) -> Result<AuditPage, ClientError> {
-    let mut all = client.audit(filter, limit.min(PAGE), None).await?;
+    let mut all = client.audit(filter, limit.min(PAGE_SIZE), None).await?;
     loop {
         let missing = limit.saturating_sub(u32::try_from(all.items.len()).unwrap_or(u32::MAX));
         let (Some(cursor), 1..) = (&all.next_cursor, missing) else { return Ok(all) };
-        let next = client.audit(filter, missing.min(PAGE), Some(cursor)).await?;
+        let next = client.audit(filter, missing.min(PAGE_SIZE), Some(cursor)).await?;
         all.items.extend(next.items);
         all.next_cursor = next.next_cursor;
     }
@@ -76,20 +76,20 @@ async fn read(client: &api::Client, filter: &AuditFilter, limit: u32) -> Result<
 
 fn row(item: &AuditItem) -> Vec<String> {
     let json = |value: &Option<Value>| {
-        value.as_ref().map_or(String::new(), |value| safe(&with_times(value).to_string()))
+        value.as_ref().map_or(String::new(), |value| sanitize(&with_times(value).to_string()))
     };
     vec![
         item.at.clone(),
-        safe(&item.actor.name),
-        safe(&item.address),
-        safe(&item.action),
-        safe(&item.object),
+        sanitize(&item.actor.name),
+        sanitize(&item.address),
+        sanitize(&item.action),
+        sanitize(&item.object),
         json(&item.before),
         json(&item.after),
     ]
 }
 
-/// The same for people: moments are stored in milliseconds, and shown as times.
+/// Formats `*_at` fields, which are stored in milliseconds, as timestamps.
 fn with_times(value: &Value) -> Value {
     let Value::Object(fields) = value else { return value.clone() };
     let shown = fields.iter().map(|(name, value)| {
@@ -101,19 +101,23 @@ fn with_times(value: &Value) -> Value {
     Value::Object(shown.collect())
 }
 
-/// A reader that went away (`| head`) ends it without an error.
-enum Stop {
-    Gone,
+/// Why an export ended early. A closed pipe (`| head`) is not an error.
+enum ExportAbort {
+    BrokenPipe,
     Failed(Failure),
 }
 
-impl From<ClientError> for Stop {
+impl From<ClientError> for ExportAbort {
     fn from(error: ClientError) -> Self {
         Self::Failed(error.into())
     }
 }
 
-async fn print(client: &api::Client, filter: &AuditFilter, format: ExportFormat) -> Result<(), Failure> {
+async fn write_export(
+    client: &api::Client,
+    filter: &AuditFilter,
+    format: ExportFormat,
+) -> Result<(), Failure> {
     let format = match format {
         ExportFormat::Csv => "csv",
         ExportFormat::Ndjson => "ndjson",
@@ -122,15 +126,15 @@ async fn print(client: &api::Client, filter: &AuditFilter, format: ExportFormat)
         let mut out = io::stdout().lock();
         match out.write_all(piece).and_then(|()| out.flush()) {
             Ok(()) => Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Stop::Gone),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(ExportAbort::BrokenPipe),
             Err(error) => {
-                Err(Stop::Failed(Failure::new(Kind::Failed, format!("cannot write output: {error}"))))
+                Err(ExportAbort::Failed(Failure::new(Kind::Failed, format!("cannot write output: {error}"))))
             }
         }
     };
     match client.export_audit(filter, format, write).await {
-        Ok(()) | Err(Stop::Gone) => Ok(()),
-        Err(Stop::Failed(failure)) => Err(failure),
+        Ok(()) | Err(ExportAbort::BrokenPipe) => Ok(()),
+        Err(ExportAbort::Failed(failure)) => Err(failure),
     }
 }
 
@@ -141,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_in_an_entry_are_times_and_other_numbers_stay() {
+    fn formats_timestamp_fields_and_leaves_other_numbers() {
         let entry =
             serde_json::json!({"expires_at": 1_764_471_845_000_u64, "priority": 10, "revoked_at": null});
         let shown =
@@ -150,9 +154,9 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_written_out_or_so_long_ago() {
+    fn parses_timestamps_and_relative_times() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(10 * 86_400);
-        let read = |text| moment("since", text, now).map_err(|failure| failure.to_string());
+        let read = |text| parse_time("since", text, now).map_err(|failure| failure.to_string());
         assert_eq!(read("30m").as_deref(), Ok("1970-01-10T23:30:00Z"));
         assert_eq!(read("2h").as_deref(), Ok("1970-01-10T22:00:00Z"));
         assert_eq!(read("7d").as_deref(), Ok("1970-01-04T00:00:00Z"));

@@ -3,8 +3,8 @@
 use api::trust::{AgentCredential, AgentTrust, ApprovalRule, TrustDecision, TrustPolicyChange, TrustStatus};
 
 use super::agent_commands::{cell, read_limited, resolve};
-use super::agents::whole_uid;
-use super::consent::{agree, agree_as};
+use super::agents::resolve_uid;
+use super::consent::{confirm_changes, confirm_changes_as};
 use super::rollout::duration;
 use super::{reach, runtime};
 use crate::cli::certificates::{
@@ -13,7 +13,7 @@ use crate::cli::certificates::{
 use crate::cli::{AgentsShow, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, counted};
+use crate::output::{self, pluralize};
 
 const MAX_CA_FILE: usize = 48 * 1024;
 
@@ -43,7 +43,7 @@ async fn run(verb: Verb, global: &Global) -> Result<(), Failure> {
         }
         Verb::RotateCa { consent, common } => {
             let client = connect(&common)?;
-            if !agree(
+            if !confirm_changes(
                 consent,
                 "Create a new client CA. Every agent with a certificate reconnects with a new one.",
             )? {
@@ -63,7 +63,7 @@ async fn decide(
     csr_fingerprint: Option<String>,
     global: &Global,
 ) -> Result<(), Failure> {
-    let (plan, done, needs) = match action {
+    let (plan, done, precondition) = match action {
         "approve" if csr_fingerprint.is_some() => {
             ("Approve", "Approved", "has a pending CSR with this fingerprint")
         }
@@ -77,26 +77,30 @@ async fn decide(
     };
     let (client, format) = (client(&args.common.connection, global)?, args.common.output.format);
     let (agents, selector) = resolve(&client, &args.targets).await?;
-    let asks = args.consent.dry_run || selector.is_some() || matches!(action, "revoke" | "reset");
+    let needs_confirmation =
+        args.consent.dry_run || selector.is_some() || matches!(action, "revoke" | "reset");
     let mut decision =
         TrustDecision { action: action.to_owned(), agents, selector, csr_fingerprint, dry_run: true };
-    let sentence = |verb: &str, count: u64| format!("{verb} {}.", counted(count, "agent", "agents"));
-    if asks {
+    let sentence = |verb: &str, count: u64| format!("{verb} {}.", pluralize(count, "agent", "agents"));
+    if needs_confirmation {
         if action == "reset" {
             output::warning(
                 "an agent with its own credential may stay offline until it is restarted on its host",
             );
         }
         let preview = client.decide_trust(&decision).await?;
-        if !agree_as(args.consent, format, &preview, &sentence(plan, preview.changed))? {
+        if !confirm_changes_as(args.consent, format, &preview, &sentence(plan, preview.changed))? {
             return Ok(());
         }
     }
     decision.dry_run = false;
     let outcome = client.decide_trust(&decision).await?;
     if outcome.changed == 0 {
-        return Err(Failure::new(Kind::Conflict, format!("nothing to {action}: no selected agent {needs}"))
-            .hint("See `muster certificates list`."));
+        return Err(Failure::new(
+            Kind::Conflict,
+            format!("nothing to {action}: no selected agent {precondition}"),
+        )
+        .hint("See `muster certificates list`."));
     }
     output::value(format, &outcome, || sentence(done, outcome.changed), Vec::new)
 }
@@ -124,7 +128,7 @@ async fn policy(args: PolicyArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn add_rule(args: RuleArgs, global: &Global) -> Result<(), Failure> {
-    let selector = reach::chosen(args.selector.as_deref(), args.all)?.unwrap_or_default();
+    let selector = reach::optional_selector(args.selector.as_deref(), args.all)?.unwrap_or_default();
     if args.origin == "anonymous" {
         output::warning(
             "agents choose their own attributes: this rule can approve anyone who reaches the OpAMP port",
@@ -213,7 +217,7 @@ fn describe(one: &AgentCredential) -> String {
 
 async fn show(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let agent = client.agent_trust(&whole_uid(&client, &args.instance_uid).await?).await?;
+    let agent = client.agent_trust(&resolve_uid(&client, &args.instance_uid).await?).await?;
     let long = |one: &AgentCredential| format!("{}, SHA-256 {}", describe(one), one.fingerprint);
     let text = fields(&[
         ("Agent", format!("{} ({})", cell(&agent.name), agent.instance_uid)),

@@ -7,7 +7,7 @@ use crate::cli::Global;
 use crate::cli::cluster::{ClusterArgs, ClusterVerb};
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Lists the servers.
 pub(crate) fn cluster(args: ClusterArgs, global: &Global) -> Result<(), Failure> {
@@ -27,5 +27,5 @@ fn row(it: &ClusterServer) -> Vec<String> {
     let role = if it.leader { "leader" } else { "follower" };
     let absent = if it.address.is_empty() { "starting" } else { "unreachable" };
     let agents = it.connected_agents.map_or_else(|| absent.to_owned(), |count| count.to_string());
-    vec![it.epoch.to_string(), safe(&it.address), role.to_owned(), agents, safe(&it.started_at)]
+    vec![it.epoch.to_string(), sanitize(&it.address), role.to_owned(), agents, sanitize(&it.started_at)]
 }

@@ -3,7 +3,7 @@
 use api::components::MissingComponents;
 
 use super::agent_commands::cell;
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
 /// Names the agents whose build cannot run the configuration.
 pub(super) fn warn(missing: &MissingComponents) {
@@ -14,11 +14,11 @@ pub(super) fn warn(missing: &MissingComponents) {
         vec![
             cell(&agent.name),
             cell(&agent.host),
-            safe(&agent.components.join(", ")),
+            sanitize(&agent.components.join(", ")),
             agent.instance_uid.clone(),
         ]
     });
-    let who = counted(missing.total, "agent lacks", "agents lack");
-    output::warning(&format!("{who} components that this configuration needs:"));
+    let subject = pluralize(missing.total, "agent lacks", "agents lack");
+    output::warning(&format!("{subject} components that this configuration needs:"));
     output::table(&["name", "host", "missing", "instance_uid"], rows).lines().for_each(output::note);
 }

@@ -6,12 +6,12 @@ use api::services::SetSecret;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::consent::agree;
+use super::consent::confirm_changes;
 use super::hosting::read_secret;
 use crate::cli::{ConfigSecretsVerb, Consent, Format, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(super) async fn run(verb: ConfigSecretsVerb, global: &Global) -> Result<(), Failure> {
     match verb {
@@ -32,7 +32,13 @@ async fn list(client: &Client, format: Format) -> Result<(), Failure> {
     let list = client.config_secrets().await?;
     let row = |it: &ConfigSecret| {
         let users = if it.used_by.is_empty() { "-".to_owned() } else { users(it) };
-        vec![safe(&it.name), it.version.to_string(), users, it.created_at.clone(), safe(&it.created_by)]
+        vec![
+            sanitize(&it.name),
+            it.version.to_string(),
+            users,
+            it.created_at.clone(),
+            sanitize(&it.created_by),
+        ]
     };
     let table = || match list.items.is_empty() {
         true => "No secrets yet. Create one: muster configs secrets set NAME".to_owned(),
@@ -65,7 +71,7 @@ async fn rm(client: &Client, name: &str, consent: Consent) -> Result<(), Failure
         return Err(Failure::new(Kind::Conflict, format!("secret {name:?} is used by {}", users(&secret)))
             .hint("Save and roll out a revision without it first."));
     }
-    if agree(consent, &format!("Remove secret {name}; no configuration uses it."))? {
+    if confirm_changes(consent, &format!("Remove secret {name}; no configuration uses it."))? {
         client.remove_config_secret(name).await?;
         output::line(&format!("config-secret/{name} removed"))?;
     }
@@ -73,5 +79,5 @@ async fn rm(client: &Client, name: &str, consent: Consent) -> Result<(), Failure
 }
 
 fn users(secret: &ConfigSecret) -> String {
-    safe(&secret.used_by.join(", "))
+    sanitize(&secret.used_by.join(", "))
 }

@@ -1,4 +1,4 @@
-//! `muster configs`: look at configurations, check files, compare, remove, import. Writing them is `apply`.
+//! `muster configs`: list, show, check, diff, remove and import. Writes are in `apply`.
 
 use api::Client;
 use api::commands::ValidationRequest;
@@ -7,8 +7,8 @@ use api::configs::{
     DiffQuery, Draft, DraftDiff, File,
 };
 
-use super::agents::whole_uid;
-use super::consent::agree;
+use super::agents::resolve_uid;
+use super::consent::confirm_changes;
 use super::files::read_all;
 use super::{apply, config_secrets, runtime};
 use crate::cli::{
@@ -17,12 +17,11 @@ use crate::cli::{
 };
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
-/// The longest page of the API.
-const PAGE: u32 = 500;
+/// Maximum page size of the API.
+const MAX_PAGE_SIZE: u32 = 500;
 
-/// Works on configurations.
 pub(crate) fn configs(args: ConfigsArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
     match args.verb {
@@ -41,7 +40,7 @@ pub(crate) fn configs(args: ConfigsArgs, global: &Global) -> Result<(), Failure>
 
 async fn list(args: ConfigsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let mut query = ConfigQuery { q: args.query.clone(), limit: Some(PAGE), cursor: None };
+    let mut query = ConfigQuery { q: args.query.clone(), limit: Some(MAX_PAGE_SIZE), cursor: None };
     let mut all = client.configs(&query).await?;
     while all.next_cursor.is_some() {
         query.cursor = all.next_cursor.take();
@@ -61,13 +60,13 @@ async fn list(args: ConfigsList, global: &Global) -> Result<(), Failure> {
 
 fn row(config: &ConfigSummary) -> Vec<String> {
     vec![
-        safe(&config.name),
+        sanitize(&config.name),
         config.revision.to_string(),
         config.assignments.to_string(),
         config.agents.to_string(),
         config.updated_at.clone(),
-        safe(&config.author),
-        safe(&config.description),
+        sanitize(&config.author),
+        sanitize(&config.description),
     ]
 }
 
@@ -79,26 +78,26 @@ async fn show(args: ConfigsShow, global: &Global) -> Result<(), Failure> {
         let table = || {
             let head = format!(
                 "{} revision {} of {} by {}: {}",
-                safe(&revision.config),
+                sanitize(&revision.config),
                 revision.number,
                 revision.created_at,
-                safe(&revision.author),
-                safe(&revision.message)
+                sanitize(&revision.author),
+                sanitize(&revision.message)
             );
             head + &bodies(&revision.files)
         };
         return output::value(args.output.format, &revision, table, names);
     }
     let config = client.config(&args.name).await?.value;
-    output::value(args.output.format, &config, || page(&config), names)
+    output::value(args.output.format, &config, || detail_text(&config), names)
 }
 
-fn page(config: &ConfigDetail) -> String {
+fn detail_text(config: &ConfigDetail) -> String {
     let head = &config.summary;
     let lines = [
-        ("name", safe(&head.name)),
-        ("description", safe(&head.description)),
-        ("revision", format!("{} of {} by {}", head.revision, head.updated_at, safe(&head.author))),
+        ("name", sanitize(&head.name)),
+        ("description", sanitize(&head.description)),
+        ("revision", format!("{} of {} by {}", head.revision, head.updated_at, sanitize(&head.author))),
         ("hash", config.hash.clone()),
         ("assignments", head.assignments.to_string()),
         ("agents", head.agents.to_string()),
@@ -110,8 +109,8 @@ fn page(config: &ConfigDetail) -> String {
 fn bodies(files: &[File]) -> String {
     let mut text = String::new();
     for file in files {
-        text.push_str(&format!("\n\nfile {:?} ({})", safe(&file.name), safe(&file.content_type)));
-        text.extend(file.body.lines().map(|line| format!("\n  {}", safe(line))));
+        text.push_str(&format!("\n\nfile {:?} ({})", sanitize(&file.name), sanitize(&file.content_type)));
+        text.extend(file.body.lines().map(|line| format!("\n  {}", sanitize(line))));
     }
     text
 }
@@ -122,7 +121,7 @@ async fn history(args: ConfigsHistory, global: &Global) -> Result<(), Failure> {
         let rows = revisions.items.iter().map(|one| {
             let size: u64 = one.files.iter().map(|file| file.size).sum();
             let files = format!("{} ({size} bytes)", one.files.len());
-            let (author, message) = (safe(&one.author), safe(&one.message));
+            let (author, message) = (sanitize(&one.author), sanitize(&one.message));
             let used = one.assignments.to_string();
             vec![one.number.to_string(), one.created_at.clone(), author, used, files, message]
         });
@@ -134,19 +133,21 @@ async fn history(args: ConfigsHistory, global: &Global) -> Result<(), Failure> {
 }
 
 async fn check(args: ConfigsCheck, global: &Global) -> Result<(), Failure> {
-    let files = read_all(&args.sources.files)?.named(&[], None)?;
-    let asked = CheckRequest { files, config: None };
+    let files = read_all(&args.sources.files)?.into_request_files(&[], None)?;
+    let check_request = CheckRequest { files, config: None };
     let client = client(&args.connection, global)?;
-    let mut checked = client.check_config(&asked).await?;
+    let mut checked = client.check_config(&check_request).await?;
     let (mut accepted, mut rejected) = (String::new(), "the server would reject these files".to_owned());
     if let Some(selector) = args.on.filter(|_| checked.valid) {
         let mut request = ValidationRequest::default();
-        (request.selector, request.files) = (selector, asked.files);
-        let verdict = client.validate_config(&request).await?;
-        let host = verdict.host.map(|host| format!(" on {}", safe(&host))).unwrap_or_default();
-        let agent = format!("agent {}{host}", verdict.instance_uid);
-        (checked.valid, rejected) = (verdict.valid, format!("{agent} rejects these files"));
-        match verdict.error {
+        request.selector = selector;
+        request.files = check_request.files;
+        let validation = client.validate_config(&request).await?;
+        let host = validation.host.map(|host| format!(" on {}", sanitize(&host))).unwrap_or_default();
+        let agent = format!("agent {}{host}", validation.instance_uid);
+        checked.valid = validation.valid;
+        rejected = format!("{agent} rejects these files");
+        match validation.error {
             None => accepted = format!("\nValidated by {agent}."),
             Some(message) => checked.problems.push(ConfigProblem {
                 file: agent,
@@ -175,17 +176,17 @@ async fn diff(args: ConfigsDiff, global: &Global) -> Result<(), Failure> {
             Some(number) => client.revision(&args.name, number).await?.files,
             None => client.config(&args.name).await?.value.files,
         };
-        let to = Draft { files: read_all(&args.files)?.named(&before, None)? };
-        // The server takes the old side from where it keeps it: what came here may be masked.
+        let to = Draft { files: read_all(&args.files)?.into_request_files(&before, None)? };
+        // The server reads the old side from its store, because the files returned here may be masked.
         let (config, revision) = (Some(args.name.clone()), args.from);
         client.diff_drafts(&DraftDiff { from: None, config, revision, to }).await?
     };
     let names = || diff.files.iter().map(|file| file.name.clone()).collect();
-    output::value(args.output.format, &diff, || difference(&diff), names)
+    output::value(args.output.format, &diff, || format_diff(&diff), names)
 }
 
-/// Says that there is no such configuration, where a list that is empty would only hide it.
-pub(super) async fn known_config(client: &Client, name: &str) -> Result<(), Failure> {
+/// Fails if the configuration does not exist, so that an empty list does not hide a typo.
+pub(super) async fn ensure_config_exists(client: &Client, name: &str) -> Result<(), Failure> {
     if let Some(package) = name.strip_prefix(model::assignment::slot::PACKAGE_PREFIX) {
         return Ok(client.package(package).await.map(drop)?);
     }
@@ -193,23 +194,24 @@ pub(super) async fn known_config(client: &Client, name: &str) -> Result<(), Fail
 }
 
 /// Lines of context around a change.
-const CONTEXT: usize = 3;
+const CONTEXT_LINES: usize = 3;
 
-/// A difference for people: what it means first, then the lines that changed with some around them.
-pub(super) fn difference(diff: &Diff) -> String {
+/// Formats a diff: semantic changes first, then the changed lines with context.
+pub(super) fn format_diff(diff: &Diff) -> String {
     if diff.files.is_empty() {
         return "No differences.".to_owned();
     }
     let mut lines: Vec<String> = Vec::new();
     for change in &diff.changes {
         let detail =
-            if change.detail.is_empty() { String::new() } else { format!(": {}", safe(&change.detail)) };
-        lines.push(format!("{} {} {}{detail}", change.area, safe(&change.name), change.change));
+            if change.detail.is_empty() { String::new() } else { format!(": {}", sanitize(&change.detail)) };
+        lines.push(format!("{} {} {}{detail}", change.area, sanitize(&change.name), change.change));
     }
     for file in &diff.files {
-        lines.push(format!("\nfile {:?} {}", safe(&file.name), file.change));
+        lines.push(format!("\nfile {:?} {}", sanitize(&file.name), file.change));
         let is_near = |at: usize| {
-            let (from, to) = (at.saturating_sub(CONTEXT), (at + CONTEXT + 1).min(file.lines.len()));
+            let (from, to) =
+                (at.saturating_sub(CONTEXT_LINES), (at + CONTEXT_LINES + 1).min(file.lines.len()));
             file.lines[from..to].iter().any(|line| line.kind != "same")
         };
         let mut gap = false;
@@ -226,7 +228,7 @@ pub(super) fn difference(diff: &Diff) -> String {
                 "removed" => '-',
                 _ => ' ',
             };
-            lines.push(format!("{mark} {}", safe(&line.text)));
+            lines.push(format!("{mark} {}", sanitize(&line.text)));
         }
     }
     lines.join("\n").trim_start().to_owned()
@@ -237,30 +239,30 @@ async fn rm(args: ConfigsRm, global: &Global) -> Result<(), Failure> {
     let config = client.config(&args.name).await?;
     let head = &config.value.summary;
     if head.assignments > 0 {
-        let name = safe(&head.name);
-        let users = counted(head.assignments, "assignment uses", "assignments use");
+        let name = sanitize(&head.name);
+        let users = pluralize(head.assignments, "assignment uses", "assignments use");
         let text = format!("{users} the configuration {name}: it cannot be removed");
         let hint = format!("See them with muster assignments list --config {name}");
         return Err(Failure::new(Kind::Conflict, text).hint(hint));
     }
     let plan = format!(
         "Remove the configuration {} with its {} revisions; no assignment uses it.",
-        safe(&head.name),
+        sanitize(&head.name),
         head.revision
     );
-    if agree(args.consent, &plan)? {
+    if confirm_changes(args.consent, &plan)? {
         client.delete_config(&args.name, config.tag.as_deref()).await?;
-        output::line(&format!("config/{} removed", safe(&args.name)))?;
+        output::line(&format!("config/{} removed", sanitize(&args.name)))?;
     }
     Ok(())
 }
 
 async fn import(args: ConfigsImport, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let agent = whole_uid(&client, &args.from_agent).await?;
+    let agent = resolve_uid(&client, &args.from_agent).await?;
     let import = ConfigImport { agent, name: args.name, message: args.message };
     let config = client.import_config(&import).await?;
     let name = &config.summary.name;
-    let table = || format!("config/{} created: revision {}", safe(name), config.summary.revision);
+    let table = || format!("config/{} created: revision {}", sanitize(name), config.summary.revision);
     output::value(args.output.format, &config, table, || vec![name.clone()])
 }

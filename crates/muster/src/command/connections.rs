@@ -6,16 +6,16 @@ use agent_config::document;
 use api::Client;
 use api::connections::{ConnectionProfile, ConnectionSettings, Destination, DestinationProxy, TokenRotation};
 use model::assignment::slot::CONNECTION_PREFIX;
-use model::document::tree::{self, Meaning, Node};
+use model::document::tree::{self, Node, ResolvedScalar};
 use serde_json::Value;
 
-use super::consent::agree;
+use super::consent::confirm_changes;
 use super::rollout::{duration, note};
 use super::{files, resources, runtime};
 use crate::cli::{ConnectionsSet, ConnectionsVerb, Consent, Format, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
 /// Manages connection profiles and rotates enrolment tokens.
 pub(crate) fn connections(verb: ConnectionsVerb, global: &Global) -> Result<(), Failure> {
@@ -34,7 +34,7 @@ async fn run(verb: ConnectionsVerb, global: &Global) -> Result<(), Failure> {
             let profile = client.connection(&name, revision).await?;
             let status = resources::status(&client, &format!("{CONNECTION_PREFIX}{name}")).await?;
             let settings = serde_json::to_string_pretty(&profile.settings).unwrap_or_default();
-            let settings = settings.lines().map(safe).collect::<Vec<_>>().join("\n");
+            let settings = settings.lines().map(sanitize).collect::<Vec<_>>().join("\n");
             let text = || format!("connection/{name} revision {}\n{settings}\n\n{status}", profile.revision);
             output::value(output.format, &profile, text, || vec![name.clone()])
         }
@@ -46,7 +46,7 @@ async fn run(verb: ConnectionsVerb, global: &Global) -> Result<(), Failure> {
         ConnectionsVerb::Rm { name, consent, connection } => {
             let client = client(&connection, global)?;
             client.connection(&name, None).await?;
-            if !agree(consent, &format!("Delete connection/{name} with all its revisions."))? {
+            if !confirm_changes(consent, &format!("Delete connection/{name} with all its revisions."))? {
                 return Ok(());
             }
             client.delete_connection(&name).await?;
@@ -124,10 +124,10 @@ fn from_flags(args: &ConnectionsSet) -> Result<ConnectionSettings, Failure> {
 }
 
 fn from_file(path: &Path) -> Result<ConnectionSettings, Failure> {
-    let invalid = |why: String| Failure::usage(format!("{}: {}", path.display(), safe(&why)));
+    let invalid = |reason: String| Failure::usage(format!("{}: {}", path.display(), sanitize(&reason)));
     let text = if path == Path::new("-") { files::standard_input()? } else { files::file(path, "")?.body };
     let read = document::read(agent_config::Format::Yaml, &text, 0, &mut Default::default());
-    let read = read.map_err(|error| invalid(format!("line {}: {error}", error.place.line)))?;
+    let read = read.map_err(|error| invalid(format!("line {}: {error}", error.position.line)))?;
     let root = read.root.filter(|root| read.second.is_none() && !root.entries().is_empty());
     let root =
         root.ok_or_else(|| invalid("expected one YAML or JSON document with a map of settings".into()))?;
@@ -136,21 +136,22 @@ fn from_file(path: &Path) -> Result<ConnectionSettings, Failure> {
 
 /// Scalars are strings, so that `min_version: 1.3` needs no quotes, except in the few fields of another type.
 fn to_json(key: &str, node: &Node) -> Result<Value, String> {
-    let expected = |what: &str| format!("line {}: {key} needs {what}", node.place.line);
+    let expected = |description: &str| format!("line {}: {key} needs {description}", node.position.line);
     match &node.value {
         tree::Value::Map(entries) => entries
             .iter()
             .map(|entry| to_json(&entry.key, &entry.value).map(|value| (entry.key.clone(), value)))
             .collect(),
         tree::Value::List(items) => items.iter().map(|item| to_json(key, item)).collect(),
-        tree::Value::Scalar(scalar) => match (key, scalar.meaning()) {
-            (_, Meaning::Null) => Err(expected("a value")),
+        tree::Value::Scalar(scalar) => match (key, scalar.resolve()) {
+            (_, ResolvedScalar::Null) => Err(expected("a value")),
             ("heartbeat_interval_seconds", _) => {
                 scalar.text.parse::<u64>().map(Value::from).map_err(|_| expected("a whole number"))
             }
-            ("include_system_ca_certs" | "insecure_skip_verify" | "this_server", Meaning::Bool(value)) => {
-                Ok(value.into())
-            }
+            (
+                "include_system_ca_certs" | "insecure_skip_verify" | "this_server",
+                ResolvedScalar::Bool(value),
+            ) => Ok(value.into()),
             _ => Ok(scalar.text.clone().into()),
         },
     }
@@ -161,10 +162,13 @@ async fn rotate(client: &Client, id: &str, consent: Consent, format: Format) -> 
     let token = token.ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("token {id:?} not found; see `muster tokens list`"))
     })?;
-    let agents = counted(token.agents, "agent", "agents");
-    if !agree(
+    let agents = pluralize(token.agents, "agent", "agents");
+    if !confirm_changes(
         consent,
-        &format!("Create a successor for token {id} ({}) and offer it to its {agents}.", safe(&token.label)),
+        &format!(
+            "Create a successor for token {id} ({}) and offer it to its {agents}.",
+            sanitize(&token.label)
+        ),
     )? {
         return Ok(());
     }
@@ -189,7 +193,7 @@ fn rotations(rotations: &[TokenRotation]) -> String {
         vec![
             one.old_token.clone(),
             one.new_token.clone(),
-            safe(&one.label),
+            sanitize(&one.label),
             one.state.clone(),
             one.moved.to_string(),
             format!("{}{notes}", one.remaining),

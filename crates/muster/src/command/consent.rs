@@ -1,4 +1,4 @@
-//! Before something is changed: the plan is shown, and somebody says yes.
+//! Confirmation prompts and `--dry-run` handling for commands that change something.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
@@ -8,8 +8,8 @@ use crate::cli::{Consent, Format};
 use crate::failure::{Failure, Kind};
 use crate::output;
 
-/// Shows a plan and asks. `false`: it was only to be shown.
-pub(super) fn agree(consent: Consent, plan: &str) -> Result<bool, Failure> {
+/// Shows a plan and asks for confirmation. Returns `false` for a dry run.
+pub(super) fn confirm_changes(consent: Consent, plan: &str) -> Result<bool, Failure> {
     if consent.dry_run {
         output::line(plan)?;
         output::line("Nothing was changed (--dry-run).")?;
@@ -29,8 +29,8 @@ pub(super) fn agree(consent: Consent, plan: &str) -> Result<bool, Failure> {
     Ok(true)
 }
 
-/// The same for a command that prints for programs too: with `--dry-run` these get the plan as a value.
-pub(super) fn agree_as<T: Serialize>(
+/// Like `confirm_changes`, but a dry run with JSON or YAML output prints `value` instead of the plan text.
+pub(super) fn confirm_changes_as<T: Serialize>(
     consent: Consent,
     format: Format,
     value: &T,
@@ -40,10 +40,10 @@ pub(super) fn agree_as<T: Serialize>(
         output::value(format, value, String::new, Vec::new)?;
         return Ok(false);
     }
-    agree(consent, plan)
+    confirm_changes(consent, plan)
 }
 
-/// Asks on the terminal; without one nothing is changed.
+/// Prompts on the terminal. Fails if there is no terminal or the user declines.
 pub(super) fn confirm(question: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::new(Kind::Usage, question)

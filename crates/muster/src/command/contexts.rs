@@ -1,5 +1,4 @@
-//! `muster context`: the servers that are remembered, as kubectl has it. Nothing here talks to a server, and no token is
-//! ever printed.
+//! `muster context`: saved servers, like kubectl contexts. Never contacts a server or prints a token.
 
 use serde::Serialize;
 
@@ -7,33 +6,33 @@ use crate::cli::Global;
 use crate::cli::contexts::{ContextArgs, ContextList, ContextRm, ContextShow, ContextUse, ContextVerb};
 use crate::context::{Context, Contexts};
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// A context without its secret.
+/// A context without its token.
 #[derive(Debug, Serialize)]
-struct Shown<'a> {
+struct ContextView<'a> {
     name: &'a str,
     current: bool,
     url: &'a str,
-    /// Whether a login is kept.
+    /// Whether a token is stored.
     logged_in: bool,
-    /// The key that is trusted; `null`: what the system trusts.
+    /// The pinned key; `null` means the system trust store.
     fingerprint: Option<&'a str>,
 }
 
-/// Lists, shows, chooses and forgets contexts.
+/// Lists, shows, switches and removes contexts.
 pub(crate) fn contexts(args: ContextArgs, global: &Global) -> Result<(), Failure> {
     let contexts = Contexts::load()?;
     match args.verb {
         ContextVerb::List(args) => list(&args, &contexts),
-        ContextVerb::Use(args) => turn_to(&args, contexts),
+        ContextVerb::Use(args) => switch_to(&args, contexts),
         ContextVerb::Show(args) => show(&args, &contexts, global),
         ContextVerb::Rm(args) => rm(&args, contexts),
     }
 }
 
-fn shown<'a>(contexts: &'a Contexts, name: &'a str, context: &'a Context) -> Shown<'a> {
-    Shown {
+fn context_view<'a>(contexts: &'a Contexts, name: &'a str, context: &'a Context) -> ContextView<'a> {
+    ContextView {
         name,
         current: contexts.current.as_deref() == Some(name),
         url: &context.url,
@@ -43,26 +42,26 @@ fn shown<'a>(contexts: &'a Contexts, name: &'a str, context: &'a Context) -> Sho
 }
 
 fn list(args: &ContextList, contexts: &Contexts) -> Result<(), Failure> {
-    let all: Vec<_> = contexts.contexts.iter().map(|(name, one)| shown(contexts, name, one)).collect();
+    let all: Vec<_> = contexts.contexts.iter().map(|(name, one)| context_view(contexts, name, one)).collect();
     let table = || {
         if all.is_empty() {
             return "No contexts yet. Create one: muster login URL".to_owned();
         }
-        let row = |one: &Shown<'_>| {
+        let row = |one: &ContextView<'_>| {
             let star = if one.current { "*" } else { "" };
             let login = if one.logged_in { "kept" } else { "none" };
-            vec![star.to_owned(), safe(one.name), safe(one.url), login.to_owned()]
+            vec![star.to_owned(), sanitize(one.name), sanitize(one.url), login.to_owned()]
         };
         output::table(&["current", "name", "url", "login"], all.iter().map(row))
     };
     output::value(args.output.format, &all, table, || all.iter().map(|one| one.name.to_owned()).collect())
 }
 
-fn turn_to(args: &ContextUse, mut contexts: Contexts) -> Result<(), Failure> {
+fn switch_to(args: &ContextUse, mut contexts: Contexts) -> Result<(), Failure> {
     let url = contexts.named(&args.name)?.url.clone();
     contexts.current = Some(args.name.clone());
     contexts.save()?;
-    output::line(&format!("Switched to {} (context {}).", safe(&url), safe(&args.name)))
+    output::line(&format!("Switched to {} (context {}).", sanitize(&url), sanitize(&args.name)))
 }
 
 fn show(args: &ContextShow, contexts: &Contexts, global: &Global) -> Result<(), Failure> {
@@ -71,14 +70,14 @@ fn show(args: &ContextShow, contexts: &Contexts, global: &Global) -> Result<(), 
         Failure::new(Kind::NotFound, "no current context")
             .hint("Choose one with muster context use NAME; see muster context list.")
     })?;
-    let one = shown(contexts, name, context);
+    let one = context_view(contexts, name, context);
     let table = || {
         let lines = [
-            ("name", safe(one.name)),
+            ("name", sanitize(one.name)),
             ("current", if one.current { "yes" } else { "no" }.to_owned()),
-            ("url", safe(one.url)),
+            ("url", sanitize(one.url)),
             ("login", if one.logged_in { "kept" } else { "none" }.to_owned()),
-            ("trusts", one.fingerprint.map_or_else(|| "system trust store".to_owned(), safe)),
+            ("trusts", one.fingerprint.map_or_else(|| "system trust store".to_owned(), sanitize)),
         ];
         lines.map(|(name, value)| format!("{name:<8} {value}")).join("\n")
     };
@@ -90,6 +89,6 @@ fn rm(args: &ContextRm, mut contexts: Contexts) -> Result<(), Failure> {
     contexts.contexts.remove(&args.name);
     let was_current = contexts.current.take_if(|current| *current == args.name).is_some();
     contexts.save()?;
-    let then = if was_current { " No current context; choose one with muster context use NAME." } else { "" };
-    output::line(&format!("Context {} removed.{then}", safe(&args.name)))
+    let note = if was_current { " No current context; choose one with muster context use NAME." } else { "" };
+    output::line(&format!("Context {} removed.{note}", sanitize(&args.name)))
 }

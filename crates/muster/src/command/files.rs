@@ -1,5 +1,5 @@
-//! Files of configurations on this machine: single ones, directories, standard input. What they may hold is for the
-//! server to say; only what could never be sent is refused here.
+//! Reads configuration files from paths, directories and standard input. The server validates their content; only what
+//! cannot be sent is rejected here.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -9,9 +9,9 @@ use api::configs::{File, NewFile};
 
 use crate::failure::{Failure, Kind};
 
-/// The server takes no more, all files of a configuration together.
+/// The server's limit for the total size of a configuration's files.
 const MAX_BYTES: u64 = 1 << 20;
-/// Directories in directories are read so deep.
+/// Maximum directory nesting depth.
 const MAX_DEPTH: usize = 16;
 
 /// A configuration to be written.
@@ -20,19 +20,23 @@ pub(super) struct Item {
     pub(super) source: Source,
 }
 
-/// Files of one configuration as they are on this machine.
+/// The local files of one configuration.
 pub(super) struct Source {
     files: Vec<NewFile>,
-    /// Whether this is one file that was named itself. What it is called here says little about its name there; in a
-    /// directory a name was chosen on purpose.
-    is_loose: bool,
+    /// Whether this is a single file that was passed directly. Its local name then says little about its name on the
+    /// server, whereas names in a directory are deliberate.
+    is_single_file: bool,
 }
 
 impl Source {
-    /// The files as they are sent. One loose file takes the place of the one file that is there, whatever both are
-    /// called; `wanted` gives it another name. Its content type stays as stored unless [`renamed_type`] has one.
-    pub(super) fn named(self, before: &[File], wanted: Option<&str>) -> Result<Vec<NewFile>, Failure> {
-        let Self { mut files, is_loose } = self;
+    /// Returns the files to send. A single file replaces the only stored file, regardless of their names; `wanted`
+    /// renames it. The stored content type is kept unless `renamed_type` returns one.
+    pub(super) fn into_request_files(
+        self,
+        before: &[File],
+        wanted: Option<&str>,
+    ) -> Result<Vec<NewFile>, Failure> {
+        let Self { mut files, is_single_file } = self;
         let local_names: Vec<_> = files.iter().map(|file| file.name.clone()).collect();
         match (wanted, files.as_mut_slice(), before) {
             (Some(name), [file], _) => name.clone_into(&mut file.name),
@@ -40,7 +44,7 @@ impl Source {
                 return Err(Failure::usage(format!("--file-name: expected one file, got {}", files.len())));
             }
             // Agents with a single file often have no name for it.
-            (None, [file], [old]) if is_loose || old.name.is_empty() => file.name.clone_from(&old.name),
+            (None, [file], [old]) if is_single_file || old.name.is_empty() => file.name.clone_from(&old.name),
             _ => {}
         }
         for (file, local_name) in files.iter_mut().zip(&local_names) {
@@ -82,9 +86,9 @@ fn renamed_type(
     }
 }
 
-/// All files of the paths as one configuration: a file has its own name, those of a directory their way below it.
+/// Reads all paths as one configuration. A file keeps its name; files in a directory are named by their relative path.
 pub(super) fn read_all(paths: &[PathBuf]) -> Result<Source, Failure> {
-    let is_loose = matches!(paths, [path] if !path.is_dir());
+    let is_single_file = matches!(paths, [path] if !path.is_dir());
     let mut files = Vec::new();
     for path in paths {
         if path.as_os_str() == "-" {
@@ -95,11 +99,10 @@ pub(super) fn read_all(paths: &[PathBuf]) -> Result<Source, Failure> {
             files.push(file(path, &base_name(path)?)?);
         }
     }
-    Ok(Source { files, is_loose })
+    Ok(Source { files, is_single_file })
 }
 
-/// The configurations that the paths hold: each file is one, and each directory that was named holds one in each file
-/// and each directory.
+/// Reads the paths as separate configurations: one per file, and one per entry of each directory.
 pub(super) fn items(paths: &[PathBuf]) -> Result<Vec<Item>, Failure> {
     let mut items = Vec::new();
     for path in paths {
@@ -124,7 +127,7 @@ fn item(path: &Path) -> Result<Item, Failure> {
     Ok(Item { name, source: read_all(&[path.to_owned()])? })
 }
 
-/// What a directory holds, by name; what is hidden is passed over.
+/// Lists a directory, sorted by name and without hidden entries.
 fn entries(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     let failed = |error: std::io::Error| unreadable(&path.display().to_string(), &error);
     let entries = std::fs::read_dir(path).map_err(failed)?;
@@ -172,16 +175,16 @@ pub(super) fn standard_input() -> Result<String, Failure> {
 }
 
 /// Reads a password, token or other secret text. A byte order mark is not part of it.
-pub(super) fn secret_text(source: impl Read, what: &str) -> Result<String, Failure> {
-    Ok(text(source, what)?.trim_start_matches('\u{feff}').to_owned())
+pub(super) fn secret_text(source: impl Read, description: &str) -> Result<String, Failure> {
+    Ok(text(source, description)?.trim_start_matches('\u{feff}').to_owned())
 }
 
-pub(super) fn text(source: impl Read, what: &str) -> Result<String, Failure> {
+pub(super) fn text(source: impl Read, description: &str) -> Result<String, Failure> {
     let mut bytes = Vec::new();
     let read = source.take(MAX_BYTES + 1).read_to_end(&mut bytes);
-    read.map_err(|error| unreadable(what, &error))?;
+    read.map_err(|error| unreadable(description, &error))?;
     if bytes.len() as u64 > MAX_BYTES {
-        return Err(Failure::new(Kind::Content, format!("{what} exceeds 1 MiB")));
+        return Err(Failure::new(Kind::Content, format!("{description} exceeds 1 MiB")));
     }
     // Windows PowerShell redirects output as UTF-16 with a byte order mark.
     let text = match bytes.as_chunks::<2>() {
@@ -189,19 +192,21 @@ pub(super) fn text(source: impl Read, what: &str) -> Result<String, Failure> {
         ([[0xfe, 0xff], units @ ..], []) => utf16(units, u16::from_be_bytes),
         _ => String::from_utf8(bytes).ok(),
     };
-    text.ok_or_else(|| Failure::new(Kind::Content, format!("{what} is not valid UTF-8; save it as UTF-8")))
+    text.ok_or_else(|| {
+        Failure::new(Kind::Content, format!("{description} is not valid UTF-8; save it as UTF-8"))
+    })
 }
 
 fn utf16(units: &[[u8; 2]], decode: fn([u8; 2]) -> u16) -> Option<String> {
     char::decode_utf16(units.iter().copied().map(decode)).map(Result::ok).collect()
 }
 
-pub(super) fn unreadable(what: &str, error: &std::io::Error) -> Failure {
+pub(super) fn unreadable(description: &str, error: &std::io::Error) -> Failure {
     let kind = match error.kind() {
         std::io::ErrorKind::NotFound => Kind::NotFound,
         _ => Kind::Failed,
     };
-    Failure::new(kind, format!("cannot read {what}: {error}"))
+    Failure::new(kind, format!("cannot read {description}: {error}"))
 }
 
 #[cfg(test)]
@@ -212,15 +217,15 @@ mod tests {
         source.files.iter().map(|file| file.name.as_str()).collect()
     }
 
-    fn source(names: &[&str], is_loose: bool) -> Source {
+    fn source(names: &[&str], is_single_file: bool) -> Source {
         let file = |name: &&str| NewFile { name: (*name).to_owned(), ..NewFile::default() };
-        Source { files: names.iter().map(file).collect(), is_loose }
+        Source { files: names.iter().map(file).collect(), is_single_file }
     }
 
     fn sent(source: Source, before: &[&str], wanted: Option<&str>) -> Vec<String> {
         let old = |name: &&str| File { name: (*name).to_owned(), ..File::default() };
         let before: Vec<_> = before.iter().map(old).collect();
-        source.named(&before, wanted).unwrap().into_iter().map(|file| file.name).collect()
+        source.into_request_files(&before, wanted).unwrap().into_iter().map(|file| file.name).collect()
     }
 
     #[test]
@@ -232,7 +237,7 @@ mod tests {
         assert_eq!(sent(source(&["b.yaml"], true), &["a.yaml"], Some("b.yaml")), ["b.yaml"]);
         assert_eq!(sent(source(&["b.yaml"], false), &["a.yaml"], None), ["b.yaml"], "from a directory");
         assert_eq!(sent(source(&["b.yaml"], true), &["a.yaml", "c.yaml"], None), ["b.yaml"]);
-        assert!(source(&["a", "b"], false).named(&[], Some("c")).is_err());
+        assert!(source(&["a", "b"], false).into_request_files(&[], Some("c")).is_err());
     }
 
     #[test]
@@ -253,7 +258,7 @@ mod tests {
                 |kind: &str| File { name: "elastic".into(), content_type: kind.into(), ..File::default() };
             let mut source = source(&[local], true);
             source.files[0].body = "{}".to_owned();
-            let sent = source.named(stored.map(old).as_slice(), wanted).unwrap();
+            let sent = source.into_request_files(stored.map(old).as_slice(), wanted).unwrap();
             assert_eq!(sent[0].content_type.as_deref(), expected, "{local} {wanted:?} {stored:?}");
         }
     }
@@ -264,7 +269,7 @@ mod tests {
         let paths = [dir.path().join("a.json")];
         for bytes in [&b"\xef\xbb\xbf{}"[..], b"\xff\xfe{\0}\0", b"\xfe\xff\0{\0}"] {
             std::fs::write(&paths[0], bytes).unwrap();
-            assert_eq!(read_all(&paths).unwrap().named(&[], None).unwrap()[0].body, "{}");
+            assert_eq!(read_all(&paths).unwrap().into_request_files(&[], None).unwrap()[0].body, "{}");
         }
     }
 
@@ -287,14 +292,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_sent_is_refused_with_its_name() {
+    fn unsendable_files_are_rejected_with_their_name() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.yaml");
         std::fs::write(&path, [0xff]).unwrap();
-        let said = |path: &Path| read_all(&[path.to_owned()]).err().unwrap().to_string();
-        assert!(said(&path).contains("a.yaml is not valid UTF-8"));
+        let error_of = |path: &Path| read_all(&[path.to_owned()]).err().unwrap().to_string();
+        assert!(error_of(&path).contains("a.yaml is not valid UTF-8"));
         std::fs::write(&path, vec![b'a'; (1 << 20) + 1]).unwrap();
-        assert!(said(&path).contains("exceeds 1 MiB"));
+        assert!(error_of(&path).contains("exceeds 1 MiB"));
         assert!(items(&[PathBuf::from("-")]).is_err());
     }
 }

@@ -1,22 +1,21 @@
-//! `muster agents timeline` and `muster agents messages`: what happened to an agent, and what it says right now.
+//! `muster agents timeline` and `muster agents messages`: an agent's event history and live messages.
 
 use std::time::Duration;
 
 use api::history::{AgentMessage, TimelineItem};
 
-use super::agents::whole_uid;
+use super::agents::resolve_uid;
 use crate::cli::{AgentsShow, Format, Global};
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// How often the server is asked for new messages. It keeps twenty, which an agent seldom sends in a second.
-const PACE: Duration = Duration::from_secs(1);
+/// Polling interval for new messages. The server keeps the last 20, and an agent rarely sends that many in a second.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Shows what happened to an agent.
 pub(super) async fn timeline(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let uid = whole_uid(&client, &args.instance_uid).await?;
+    let uid = resolve_uid(&client, &args.instance_uid).await?;
     let timeline = client.timeline(&uid).await?;
     let table = || output::table(&["at", "by", "what", "object", "more"], timeline.items.iter().map(row));
     let names = || timeline.items.iter().map(|item| item.action.clone()).collect();
@@ -25,22 +24,23 @@ pub(super) async fn timeline(args: AgentsShow, global: &Global) -> Result<(), Fa
 
 fn row(item: &TimelineItem) -> Vec<String> {
     let json = |name: &str, value: &Option<serde_json::Value>| {
-        value.as_ref().map(|value| format!("{name} {}", safe(&value.to_string())))
+        value.as_ref().map(|value| format!("{name} {}", sanitize(&value.to_string())))
     };
-    let parts = [item.text.as_deref().map(safe), json("before", &item.before), json("after", &item.after)];
+    let parts =
+        [item.text.as_deref().map(sanitize), json("before", &item.before), json("after", &item.after)];
     vec![
         item.at.clone(),
-        item.actor.as_ref().map_or_else(|| "-".to_owned(), |actor| safe(&actor.name)),
-        safe(&item.action),
-        safe(&item.object),
+        item.actor.as_ref().map_or_else(|| "-".to_owned(), |actor| sanitize(&actor.name)),
+        sanitize(&item.action),
+        sanitize(&item.object),
         parts.into_iter().flatten().collect::<Vec<_>>().join(", "),
     ]
 }
 
-/// Prints an agent's messages as they pass, until the command is ended.
+/// Streams an agent's messages until the command is interrupted.
 pub(super) async fn messages(args: AgentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let uid = whole_uid(&client, &args.instance_uid).await?;
+    let uid = resolve_uid(&client, &args.instance_uid).await?;
     let mut seen: Vec<AgentMessage> = Vec::new();
     loop {
         let items = client.messages(&uid).await?.items;
@@ -48,7 +48,7 @@ pub(super) async fn messages(args: AgentsShow, global: &Global) -> Result<(), Fa
             show(message, args.output.format)?;
         }
         seen = items;
-        tokio::time::sleep(PACE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -57,7 +57,7 @@ fn show(message: &AgentMessage, format: Format) -> Result<(), Failure> {
         let head = format!("{} {}, {} bytes", message.at, message.direction, message.size);
         let body = message.body.as_ref().and_then(|body| serde_json::to_string_pretty(body).ok());
         let body = body.unwrap_or_else(|| "too large to store".to_owned());
-        format!("{head}\n{}", body.lines().map(safe).collect::<Vec<_>>().join("\n"))
+        format!("{head}\n{}", body.lines().map(sanitize).collect::<Vec<_>>().join("\n"))
     };
     output::value(format, message, table, || vec![message.at.clone()])
 }

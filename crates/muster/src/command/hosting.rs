@@ -1,5 +1,5 @@
-//! The commands about hosts and what runs on them. Reading order:
-//! [`deploy`] (plan, consent, deployment), [`deployments`] (following one to its end); then a module for each noun.
+//! Commands for hosts and their workloads. Start with `deploy` (plan, confirmation, deployment) and `deployments`
+//! (waiting for one to finish); the other modules cover one resource each.
 
 mod availability;
 mod builds;
@@ -49,38 +49,38 @@ pub(crate) use streams::{exec, port_forward};
 pub(crate) use telemetry::telemetry;
 pub(crate) use volumes::volumes;
 
-use crate::cli::Attending;
+use crate::cli::DeployWaitArgs;
 use crate::failure::Failure;
-use crate::output::{self, counted};
+use crate::output::{self, pluralize};
 
 /// `None` for a 404.
-fn optional<T>(answer: Result<T, api::ClientError>) -> Result<Option<T>, api::ClientError> {
-    answer.map(Some).or_else(|error| if error.status() == Some(404) { Ok(None) } else { Err(error) })
+fn optional<T>(result: Result<T, api::ClientError>) -> Result<Option<T>, api::ClientError> {
+    result.map(Some).or_else(|error| if error.status() == Some(404) { Ok(None) } else { Err(error) })
 }
 
-/// How long to wait for a deployment; `None`: not at all.
-fn limit(attending: &Attending) -> Result<Option<Duration>, Failure> {
-    let limit = timeout(attending)?.unwrap_or(Duration::from_mins(15));
-    Ok((!attending.no_wait).then_some(limit))
+/// How long to wait for a deployment; `None` means no waiting.
+fn limit(wait_args: &DeployWaitArgs) -> Result<Option<Duration>, Failure> {
+    let limit = timeout(wait_args)?.unwrap_or(Duration::from_mins(15));
+    Ok((!wait_args.no_wait).then_some(limit))
 }
 
 /// The value of `--timeout`, if it was given.
-fn timeout(attending: &Attending) -> Result<Option<Duration>, Failure> {
-    attending.timeout.as_deref().map(|it| super::rollout::duration("timeout", it)).transpose()
+fn timeout(wait_args: &DeployWaitArgs) -> Result<Option<Duration>, Failure> {
+    wait_args.timeout.as_deref().map(|it| super::rollout::duration("timeout", it)).transpose()
 }
 
-/// The two names of `PROJECT/NAME`.
-fn parts<'t>(text: &'t str, what: &str) -> Result<(&'t str, &'t str), Failure> {
+/// Splits `PROJECT/NAME`.
+fn split_project_name<'t>(text: &'t str, noun: &str) -> Result<(&'t str, &'t str), Failure> {
     match text.split_once('/') {
         Some((project, name)) if !project.is_empty() && !name.is_empty() && !name.contains('/') => {
             Ok((project, name))
         }
-        _ => Err(Failure::usage(format!("invalid {what} {text:?}; use PROJECT/{}", what.to_uppercase()))),
+        _ => Err(Failure::usage(format!("invalid {noun} {text:?}; use PROJECT/{}", noun.to_uppercase()))),
     }
 }
 
-/// Prints once, or again whenever something changes.
-async fn watched(
+/// Prints once or, with `watch`, again after every change.
+async fn print_or_watch(
     client: &Client,
     watch: bool,
     mut print: impl AsyncFnMut() -> Result<(), Failure>,
@@ -89,7 +89,7 @@ async fn watched(
         return print().await;
     }
     loop {
-        // The stream is opened first, so that nothing is missed between reading and listening.
+        // Subscribe before fetching, so that no change is missed in between.
         let mut events = client.events().await?;
         print().await?;
         while events.changed().await {
@@ -100,13 +100,13 @@ async fn watched(
     }
 }
 
-/// What is there, or a dash.
+/// Returns the sanitised text, or a dash if it is missing or empty.
 fn or_dash(text: Option<&str>) -> String {
-    text.filter(|text| !text.is_empty()).map_or_else(|| "-".to_owned(), output::safe)
+    text.filter(|text| !text.is_empty()).map_or_else(|| "-".to_owned(), output::sanitize)
 }
 
-/// Names with their values, one below the other.
-fn page(lines: &[(&str, String)]) -> String {
+/// Formats name-value pairs as aligned lines.
+fn key_value_lines(lines: &[(&str, String)]) -> String {
     let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     lines
         .iter()
@@ -115,7 +115,7 @@ fn page(lines: &[(&str, String)]) -> String {
         .join("\n")
 }
 
-/// Bytes for people.
+/// Formats a byte count with a binary unit.
 pub(super) fn bytes(count: u64) -> String {
     const STEPS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match STEPS.iter().find(|(_, size)| count >= *size) {
@@ -132,16 +132,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thing_of_a_project_is_named_with_its_project() {
-        assert_eq!(parts("shop/web", "service"), Ok(("shop", "web")));
+    fn names_require_a_project_prefix() {
+        assert_eq!(split_project_name("shop/web", "service"), Ok(("shop", "web")));
         for text in ["web", "/web", "shop/", "shop/web/1", ""] {
-            let said = parts(text, "service").unwrap_err().to_string();
-            assert!(said.contains("PROJECT/SERVICE"), "{text}: {said}");
+            let message = split_project_name(text, "service").unwrap_err().to_string();
+            assert!(message.contains("PROJECT/SERVICE"), "{text}: {message}");
         }
     }
 
     #[test]
-    fn sizes_are_written_for_people() {
+    fn formats_byte_counts() {
         assert_eq!(bytes(0), "0 B");
         assert_eq!(bytes(1023), "1023 B");
         assert_eq!(bytes(1536), "1.5 KiB");

@@ -5,9 +5,9 @@ use api::impact::{Impact, ImpactItem};
 
 use crate::cli::Consent;
 use crate::failure::Failure;
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
-/// The lines about an impact, followed by an empty one. Empty if there is none.
+/// Formats an impact, followed by a blank line. Empty if there is no impact.
 pub(super) fn text(impact: &Impact) -> String {
     let mut text = String::new();
     for (list, verb, one, many) in [
@@ -18,7 +18,7 @@ pub(super) fn text(impact: &Impact) -> String {
         if list.total == 0 {
             continue;
         }
-        text += &format!("{verb} {}:\n", counted(list.total, one, many));
+        text += &format!("{verb} {}:\n", pluralize(list.total, one, many));
         list.items.iter().for_each(|item| text += &line(item));
         match list.total.saturating_sub(list.items.len() as u64) {
             0 => text.push('\n'),
@@ -26,10 +26,13 @@ pub(super) fn text(impact: &Impact) -> String {
         }
     }
     if !impact.conflicts.is_empty() {
-        text += &format!("{} between layers:\n", counted(impact.conflicts.len(), "conflict", "conflicts"));
+        text += &format!("{} between layers:\n", pluralize(impact.conflicts.len(), "conflict", "conflicts"));
         for conflict in &impact.conflicts {
-            text +=
-                &format!("  {} on {}\n", safe(&conflict.detail), counted(conflict.agents, "agent", "agents"));
+            text += &format!(
+                "  {} on {}\n",
+                sanitize(&conflict.detail),
+                pluralize(conflict.agents, "agent", "agents")
+            );
         }
         text.push('\n');
     }
@@ -37,13 +40,14 @@ pub(super) fn text(impact: &Impact) -> String {
 }
 
 fn line(item: &ImpactItem) -> String {
-    let agent = item.host.as_ref().or(item.name.as_ref()).map_or_else(|| "-".to_owned(), |name| safe(name));
+    let agent =
+        item.host.as_ref().or(item.name.as_ref()).map_or_else(|| "-".to_owned(), |name| sanitize(name));
     let offline = if item.connected { "" } else { ", disconnected" };
-    format!("  {agent} ({}{offline}): {}\n", item.instance_uid, safe(&item.detail))
+    format!("  {agent} ({}{offline}): {}\n", item.instance_uid, sanitize(&item.detail))
 }
 
-/// A plan that leads with its impact. `--yes` shows no plan, so then the impact is printed to standard error.
-pub(super) fn lead(impact: &Impact, consent: Consent, plan: &str) -> String {
+/// Prepends the impact to a plan. `--yes` shows no plan, so the impact is then printed to standard error.
+pub(super) fn with_impact(impact: &Impact, consent: Consent, plan: &str) -> String {
     let text = text(impact);
     if consent.yes && !consent.dry_run {
         text.lines().for_each(output::note);
@@ -51,9 +55,9 @@ pub(super) fn lead(impact: &Impact, consent: Consent, plan: &str) -> String {
     text + plan
 }
 
-/// No impact where an older server lacks the route.
-pub(super) fn if_known(answer: Result<Impact, ClientError>) -> Result<Impact, Failure> {
-    match answer {
+/// Returns an empty impact if an older server lacks the route.
+pub(super) fn or_empty(result: Result<Impact, ClientError>) -> Result<Impact, Failure> {
+    match result {
         Err(error) if error.status() == Some(404) => Ok(Impact::default()),
         other => Ok(other?),
     }

@@ -1,4 +1,4 @@
-//! `muster labels` and the changes of single agents: labels and pins to a revision.
+//! `muster labels`, and the per-agent commands for labels and overrides.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use api::agents::{AgentConfig, AgentQuery, AgentSummary};
 use api::assignments::NewOverride;
 use api::labels::LabelChange;
 
-use super::agents::{every_agent, whole_uid};
-use super::consent::{agree, agree_as};
+use super::agents::{fetch_all_agents, resolve_uid};
+use super::consent::{confirm_changes, confirm_changes_as};
 use super::impact;
 use super::reach::{self, selector_text};
 use super::runtime;
@@ -16,7 +16,7 @@ use crate::cli::{
 };
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Lists and changes labels.
 pub(crate) fn labels(args: LabelsArgs, global: &Global) -> Result<(), Failure> {
@@ -30,14 +30,14 @@ pub(crate) fn labels(args: LabelsArgs, global: &Global) -> Result<(), Failure> {
 async fn list(args: LabelsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let query = AgentQuery { selector: args.selector.clone(), ..Default::default() };
-    let agents = every_agent(&client, query, u32::MAX).await?.items;
+    let agents = fetch_all_agents(&client, query, u32::MAX).await?.items;
     let labelled: Vec<_> = agents.into_iter().filter(|agent| !agent.labels.is_empty()).collect();
     let table = || {
         if labelled.is_empty() {
             return "No agent has labels.".to_owned();
         }
         let rows = labelled.iter().map(|agent| {
-            let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), safe);
+            let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), sanitize);
             vec![text(&agent.name), text(&agent.host), labels_text(&agent.labels), agent.instance_uid.clone()]
         });
         output::table(&["name", "host", "labels", "instance_uid"], rows)
@@ -46,21 +46,22 @@ async fn list(args: LabelsList, global: &Global) -> Result<(), Failure> {
     output::value(args.output.format, &all, table, || all.keys().map(|uid| (*uid).clone()).collect())
 }
 
-/// Labels as one text.
+/// Formats labels as comma-separated `KEY=VALUE` pairs.
 pub(super) fn labels_text(labels: &BTreeMap<String, String>) -> String {
-    let pairs: Vec<_> = labels.iter().map(|(key, value)| format!("{}={}", safe(key), safe(value))).collect();
+    let pairs: Vec<_> =
+        labels.iter().map(|(key, value)| format!("{}={}", sanitize(key), sanitize(value))).collect();
     pairs.join(",")
 }
 
-/// Reads `KEY=VALUE` and `KEY-`.
-pub(super) fn change(words: &[String]) -> Result<LabelChange, Failure> {
+/// Parses `KEY=VALUE` and `KEY-`.
+pub(super) fn change(arguments: &[String]) -> Result<LabelChange, Failure> {
     let mut change = LabelChange::default();
-    for word in words {
-        match (word.split_once('='), word.strip_suffix('-')) {
+    for argument in arguments {
+        match (argument.split_once('='), argument.strip_suffix('-')) {
             (Some((key, value)), _) => drop(change.set.insert(key.to_owned(), value.to_owned())),
             (None, Some(key)) => change.remove.push(key.to_owned()),
             (None, None) => {
-                let text = format!("invalid label change {word:?}; use KEY=VALUE or KEY-");
+                let text = format!("invalid label change {argument:?}; use KEY=VALUE or KEY-");
                 return Err(Failure::usage(text));
             }
         }
@@ -68,9 +69,9 @@ pub(super) fn change(words: &[String]) -> Result<LabelChange, Failure> {
     Ok(change)
 }
 
-fn told(change: &LabelChange) -> String {
+fn describe_change(change: &LabelChange) -> String {
     let set = (!change.set.is_empty()).then(|| format!("set {}", labels_text(&change.set)));
-    let remove = change.remove.iter().map(|key| safe(key)).collect::<Vec<_>>().join(", ");
+    let remove = change.remove.iter().map(|key| sanitize(key)).collect::<Vec<_>>().join(", ");
     let remove = (!remove.is_empty()).then(|| format!("remove {remove}"));
     set.into_iter().chain(remove).collect::<Vec<_>>().join(" and ")
 }
@@ -95,9 +96,10 @@ async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
     let plan = format!(
         "On {total} agents ({}): {}. Assignments that select by these labels may give them another configuration.",
         selector_text(&selector),
-        told(&change)
+        describe_change(&change)
     );
-    if !agree_as(args.consent, args.output.format, &serde_json::json!({ "matched": total }), &plan)? {
+    if !confirm_changes_as(args.consent, args.output.format, &serde_json::json!({ "matched": total }), &plan)?
+    {
         return Ok(());
     }
     let outcome = client.change_labels(&change).await?;
@@ -105,85 +107,92 @@ async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
     output::value(args.output.format, &outcome, table, Vec::new)?;
     match outcome.full {
         0 => Ok(()),
-        full => Err(Failure::new(Kind::Partly, format!("{full} agents would exceed the limit of 64 labels"))),
+        full => {
+            Err(Failure::new(Kind::Partial, format!("{full} agents would exceed the limit of 64 labels")))
+        }
     }
 }
 
 /// `muster agents label`.
 pub(super) async fn label(args: AgentsLabel, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let uid = whole_uid(&client, &args.instance_uid).await?;
+    let uid = resolve_uid(&client, &args.instance_uid).await?;
     let change = LabelChange { agents: Some(vec![uid.clone()]), ..change(&args.labels)? };
     let before = client.agent(&uid).await?.summary.labels;
-    let has = if before.is_empty() { "no labels".to_owned() } else { labels_text(&before) };
-    let plan = format!("On agent {uid} ({has}): {}.", told(&change));
-    if !agree(args.consent, &plan)? {
+    let current = if before.is_empty() { "no labels".to_owned() } else { labels_text(&before) };
+    let plan = format!("On agent {uid} ({current}): {}.", describe_change(&change));
+    if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
     let outcome = client.change_labels(&change).await?;
     if outcome.full > 0 {
         return Err(Failure::new(Kind::Conflict, "an agent can have at most 64 labels: nothing was changed"));
     }
-    let word = if outcome.changed > 0 { "labelled" } else { "unchanged" };
-    output::line(&format!("agent/{uid} {word}"))
+    let status = if outcome.changed > 0 { "labelled" } else { "unchanged" };
+    output::line(&format!("agent/{uid} {status}"))
 }
 
 /// `muster agents override`.
 pub(super) async fn pin(args: AgentsOverride, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let uid = whole_uid(&client, &args.instance_uid).await?;
+    let uid = resolve_uid(&client, &args.instance_uid).await?;
     let revision = match args.revision {
         Some(revision) => revision,
         None => client.config(&args.config).await?.value.summary.revision,
     };
     let agent = client.agent(&uid).await?.summary;
-    let warning = unreached(&agent);
+    let warning = delivery_warning(&agent);
     if let Some(text) = warning {
         output::warning(text);
     }
     let plan = format!(
         "Pin agent {uid} to {} revision {revision}; it currently has {}.",
-        safe(&args.config),
-        given(&agent.config)
+        sanitize(&args.config),
+        describe_config(&agent.config)
     );
     let to = NewOverride { config: args.config, revision: Some(revision) };
-    let plan = impact::lead(&impact::if_known(client.preview_pin(&uid, &to).await)?, args.consent, &plan);
-    if !agree(args.consent, &plan)? {
+    let plan =
+        impact::with_impact(&impact::or_empty(client.preview_pin(&uid, &to).await)?, args.consent, &plan);
+    if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
     let pinned = client.pin_agent(&uid, &to).await?;
-    output::line(&format!("agent/{uid} is pinned to {} revision {}", safe(&pinned.config), pinned.revision))
+    output::line(&format!(
+        "agent/{uid} is pinned to {} revision {}",
+        sanitize(&pinned.config),
+        pinned.revision
+    ))
 }
 
 /// `muster agents unset`.
 pub(super) async fn unpin(args: AgentsUnset, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let uid = whole_uid(&client, &args.instance_uid).await?;
+    let uid = resolve_uid(&client, &args.instance_uid).await?;
     let agent = client.agent(&uid).await?.summary;
     if !agent.config.pinned {
         return Err(Failure::new(Kind::NotFound, format!("agent {uid} is not pinned")));
     }
     let plan = format!(
         "Unpin agent {uid} so that it follows its assignments; it currently has {}.",
-        given(&agent.config)
+        describe_config(&agent.config)
     );
-    if !agree(args.consent, &plan)? {
+    if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
     client.unpin_agent(&uid).await?;
     output::line(&format!("agent/{uid} follows its assignments"))
 }
 
-/// What an agent is given, in words.
-fn given(config: &AgentConfig) -> String {
+/// Describes an agent's assigned configuration.
+fn describe_config(config: &AgentConfig) -> String {
     match (&config.config, config.revision) {
-        (Some(name), Some(revision)) => format!("{} revision {revision} ({})", safe(name), config.state),
+        (Some(name), Some(revision)) => format!("{} revision {revision} ({})", sanitize(name), config.state),
         _ => "no configuration from this server".to_owned(),
     }
 }
 
-/// What to warn of when a revision would not reach an agent now.
-fn unreached(agent: &AgentSummary) -> Option<&'static str> {
+/// Returns a warning if a revision cannot currently reach the agent.
+fn delivery_warning(agent: &AgentSummary) -> Option<&'static str> {
     if !agent.capabilities.iter().any(|name| name == "AcceptsRemoteConfig") {
         return Some("this agent does not accept remote configuration and will not receive it");
     }
@@ -196,10 +205,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_written_as_in_kubectl() {
-        let words = ["team=a=b", "ring-", "empty="].map(str::to_owned);
-        let read = change(&words).unwrap();
-        assert_eq!(told(&read), "set empty=,team=a=b and remove ring");
+    fn labels_use_kubectl_syntax() {
+        let arguments = ["team=a=b", "ring-", "empty="].map(str::to_owned);
+        let read = change(&arguments).unwrap();
+        assert_eq!(describe_change(&read), "set empty=,team=a=b and remove ring");
         assert!(change(&["team".to_owned()]).is_err());
     }
 }

@@ -13,19 +13,19 @@ use serde::Serialize;
 
 use super::runtime;
 use crate::cli::{Connection, Global, LoginArgs, WhoamiArgs};
-use crate::context::{self, Context, Contexts, Turn, trust};
+use crate::context::{self, Context, Contexts, MakeCurrent, trust};
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Logs in and remembers the server.
+/// Logs in and saves the server as a context.
 pub(crate) fn login(args: LoginArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(log_in(args, global))
 }
 
 async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
     let url = args.url.trim_end_matches('/').to_owned();
-    let (client, pin) = trusted(&url, args.fingerprint.as_deref(), global).await?;
-    let (token, who, until) = if let Some(rule) = &args.method.ci {
+    let (client, pin) = trusted_client(&url, args.fingerprint.as_deref(), global).await?;
+    let (token, identity, expires_at) = if let Some(rule) = &args.method.ci {
         let issued = ci::log_in(&client, rule, args.method.audience.as_deref()).await?;
         (Some(issued.token), format!("ci:{rule}"), issued.expires_at)
     } else {
@@ -38,11 +38,11 @@ async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
     let name = global.context.clone().unwrap_or_else(|| host_of(&url));
     let mut contexts = Contexts::load()?;
     let before = contexts.current.clone();
-    let turn = if args.keep_current { Turn::No } else { Turn::ToIt };
+    let switch = if args.keep_current { MakeCurrent::IfUnset } else { MakeCurrent::Always };
     let context = Context { url: url.clone(), token, spki_sha256: pin };
-    let is_current = contexts.put(&name, context, turn);
+    let is_current = contexts.put(&name, context, switch);
     contexts.save()?;
-    let told = match (is_current, before.filter(|before| *before != name)) {
+    let context_note = match (is_current, before.filter(|before| *before != name)) {
         (true, Some(before)) => {
             format!("Switched to context {name}; switch back with muster context use {before}.")
         }
@@ -51,7 +51,7 @@ async fn log_in(args: LoginArgs, global: &Global) -> Result<(), Failure> {
             format!("Context {name} saved but not selected; use it with --context {name}.")
         }
     };
-    output::line(&format!("Logged in to {url} as {who} until {until}.\n{told}"))
+    output::line(&format!("Logged in to {url} as {identity} until {expires_at}.\n{context_note}"))
 }
 
 async fn with_password(client: &Client, args: &LoginArgs) -> Result<Session, Failure> {
@@ -64,21 +64,23 @@ async fn with_password(client: &Client, args: &LoginArgs) -> Result<Session, Fai
     let login = Login { username: args.user.clone(), password, want_token: true };
     match client.login(&login).await {
         Err(ClientError::Problem(problem)) if problem.kind == TOTP_REQUIRED => {}
-        other => return other.map_err(refused),
+        other => return other.map_err(login_failure),
     }
     let code = match args.method.code.clone() {
         Some(code) => code,
-        None if io::stdin().is_terminal() => ask("Code from your authenticator app, or a recovery code: ")?,
+        None if io::stdin().is_terminal() => {
+            prompt_line("Code from your authenticator app, or a recovery code: ")?
+        }
         None => {
             return Err(Failure::usage("this user has a second factor").hint("Pass its code with --code."));
         }
     };
     let Login { username, password, want_token } = login;
-    client.login_with_totp(&TotpLogin { username, password, code, want_token }).await.map_err(refused)
+    client.login_with_totp(&TotpLogin { username, password, code, want_token }).await.map_err(login_failure)
 }
 
 /// Shows a prompt and reads one line.
-pub(super) fn ask(question: &str) -> Result<String, Failure> {
+pub(super) fn prompt_line(question: &str) -> Result<String, Failure> {
     prompt(question)?;
     let mut answer = String::new();
     match io::stdin().read_line(&mut answer).map_err(|error| Failure::of(&error))? {
@@ -87,8 +89,8 @@ pub(super) fn ask(question: &str) -> Result<String, Failure> {
     }
 }
 
-/// A wrong password is not a reason to "log in first".
-fn refused(error: ClientError) -> Failure {
+/// Reports a 401 as a wrong password, without the usual "log in first" hint.
+fn login_failure(error: ClientError) -> Failure {
     match &error {
         ClientError::Problem(problem) if problem.status == 401 => {
             Failure::new(Kind::Refused, error.to_string()).hint(
@@ -100,17 +102,17 @@ fn refused(error: ClientError) -> Failure {
     }
 }
 
-/// A client that trusts the server, and the key that it pins. Without a fingerprint the system's roots decide; if
-/// they do not know the server, a person compares.
-async fn trusted(
+/// Returns a client that trusts the server, and the key that it pins. Without a fingerprint, it uses the system roots
+/// and falls back to asking the user to confirm the key.
+async fn trusted_client(
     url: &str,
     fingerprint: Option<&str>,
     global: &Global,
 ) -> Result<(Client, Option<String>), Failure> {
-    let trace = global.debug.then_some(context::show as api::client::Trace);
+    let trace = global.debug.then_some(context::print_trace as api::client::Trace);
     let stored = Contexts::load()?.contexts.into_values().find(|context| context.url == url);
-    let known = fingerprint.map(str::to_owned).or_else(|| stored.and_then(|context| context.spki_sha256));
-    if let Some(pin) = known {
+    let known_pin = fingerprint.map(str::to_owned).or_else(|| stored.and_then(|context| context.spki_sha256));
+    if let Some(pin) = known_pin {
         let trust = trust(Some(&pin))?;
         let Trust::Pinned(bytes) = trust else { return Err(Failure::usage("--fingerprint is empty")) };
         let client = Client::new(url, &trust, None)?.with_trace(trace);
@@ -120,11 +122,11 @@ async fn trusted(
     let client = Client::new(url, &Trust::System, None)?.with_trace(trace);
     match probe(&client).await {
         Err(ClientError::Untrusted { .. }) => {
-            let pin = presented(url).await?;
+            let pin = presented_ca_key(url).await?;
             let client = Client::new(url, &Trust::Pinned(pin), None)?.with_trace(trace);
-            // Nobody is asked to trust what is no console. The request holds nothing that is not public.
+            // Check that this is a Muster API before asking the user to trust it. The request contains no secrets.
             probe(&client).await?;
-            ask_about(url, &pin)?;
+            confirm_fingerprint(url, &pin)?;
             Ok((client, Some(hex::encode(pin))))
         }
         Err(error) => Err(error.into()),
@@ -132,7 +134,7 @@ async fn trusted(
     }
 }
 
-/// Whether this is the API of a server, which does not know anybody yet.
+/// Checks, without credentials, that the URL serves a Muster API.
 async fn probe(client: &Client) -> Result<(), ClientError> {
     match client.session().await {
         Err(
@@ -144,8 +146,8 @@ async fn probe(client: &Client) -> Result<(), ClientError> {
     }
 }
 
-/// The key of the authority that the server presents, trusted by nobody yet.
-async fn presented(url: &str) -> Result<[u8; 32], Failure> {
+/// Fetches the fingerprint of the CA key that the server presents, without verifying it.
+async fn presented_ca_key(url: &str) -> Result<[u8; 32], Failure> {
     let parsed = url.strip_prefix("https://").unwrap_or(url);
     let authority = parsed.split('/').next().unwrap_or_default();
     let (host, port) = match authority.rsplit_once(':') {
@@ -157,8 +159,8 @@ async fn presented(url: &str) -> Result<[u8; 32], Failure> {
     keys.last().copied().ok_or_else(|| Failure::new(Kind::Failed, format!("{url} presented no certificate")))
 }
 
-/// Shows a key and asks whether it is the right one.
-fn ask_about(url: &str, key: &[u8; 32]) -> Result<(), Failure> {
+/// Shows a key's fingerprint and asks the user to confirm it.
+fn confirm_fingerprint(url: &str, key: &[u8; 32]) -> Result<(), Failure> {
     let fingerprint = hex::encode(key);
     if !io::stdin().is_terminal() {
         return Err(Failure::new(
@@ -205,61 +207,61 @@ fn host_of(url: &str) -> String {
     rest.split('/').next().unwrap_or(rest).to_owned()
 }
 
-/// Who the server takes somebody for.
+/// Output of `muster whoami`.
 #[derive(Debug, Serialize)]
-struct Me<'a> {
+struct WhoamiOutput<'a> {
     user: &'a str,
     role: &'a str,
-    /// `null`: everywhere.
+    /// `null` means unrestricted.
     scope: Option<api::scopes::Scope>,
     url: &'a str,
-    /// The context that the login is kept in; `null`: a token was given.
+    /// The context that stores the login; `null` if a token was passed.
     context: Option<&'a str>,
-    /// `null`: an API token without an end.
+    /// `null` for an API token that does not expire.
     expires_at: Option<&'a str>,
 }
 
-/// Says who the caller is to the server.
+/// Shows the authenticated user.
 pub(crate) fn whoami(args: &WhoamiArgs, global: &Global) -> Result<(), Failure> {
     let contexts = Contexts::load()?;
     let client = context::client(&args.connection, global)?;
     let runtime = runtime()?;
     let session = runtime.block_on(client.session())?;
     let scope = match runtime.block_on(client.session_scope()) {
-        // A server from before scopes.
+        // Older servers have no scopes.
         Err(error) if error.status() == Some(404) => None,
-        answer => answer?.scope,
+        response => response?.scope,
     };
-    let kept = context::stored(&contexts, &args.connection, global)?.map(|(name, _)| name);
-    // A token without an end has the last moment that can be written.
-    let ends = Some(session.expires_at.as_str()).filter(|at| !at.starts_with("9999-"));
-    let me = Me {
+    let context_name = context::stored(&contexts, &args.connection, global)?.map(|(name, _)| name);
+    // A token that does not expire has the maximum timestamp.
+    let expiry = Some(session.expires_at.as_str()).filter(|at| !at.starts_with("9999-"));
+    let me = WhoamiOutput {
         user: &session.user.name,
         role: &session.user.role,
         scope,
         url: client.base(),
-        context: kept.filter(|_| args.connection.token.is_none()),
-        expires_at: ends,
+        context: context_name.filter(|_| args.connection.token.is_none()),
+        expires_at: expiry,
     };
     let table = || {
         let lines = [
-            ("user", safe(me.user)),
-            ("role", safe(me.role)),
+            ("user", sanitize(me.user)),
+            ("role", sanitize(me.role)),
             ("scope", super::users::scope_text(me.scope.as_ref())),
-            ("server", safe(me.url)),
-            ("context", me.context.map_or_else(|| "none (using a token)".to_owned(), safe)),
-            ("until", me.expires_at.map_or_else(|| "never expires".to_owned(), safe)),
+            ("server", sanitize(me.url)),
+            ("context", me.context.map_or_else(|| "none (using a token)".to_owned(), sanitize)),
+            ("until", me.expires_at.map_or_else(|| "never expires".to_owned(), sanitize)),
         ];
         lines.map(|(name, value)| format!("{name:<9}{value}")).join("\n")
     };
     output::value(args.output.format, &me, table, || vec![me.user.to_owned()])
 }
 
-/// Ends the session and forgets it.
+/// Ends the session and removes its stored token.
 pub(crate) fn logout(connection: &Connection, global: &Global) -> Result<(), Failure> {
     let mut contexts = Contexts::load()?;
     let client = context::client(connection, global)?;
-    let ended = runtime()?.block_on(client.logout());
+    let result = runtime()?.block_on(client.logout());
     if connection.token.is_none() {
         let name = context::stored(&contexts, connection, global)?.map(|(name, _)| name.to_owned());
         if let Some(context) = name.and_then(|name| contexts.contexts.get_mut(&name)) {
@@ -267,9 +269,9 @@ pub(crate) fn logout(connection: &Connection, global: &Global) -> Result<(), Fai
             contexts.save()?;
         }
     }
-    match ended {
+    match result {
         Ok(()) => output::line("Logged out."),
-        // It had ended already: that is what was wanted.
+        // The session had already ended.
         Err(error) if error.status() == Some(401) => output::line("Logged out."),
         Err(error) => Err(error.into()),
     }

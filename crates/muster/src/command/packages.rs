@@ -9,14 +9,14 @@ use api::packages::{MAX_PACKAGE_BYTES, MAX_SIGNATURE_BYTES, Package, PackageUplo
 use base64::prelude::{BASE64_STANDARD, Engine};
 use model::assignment::slot::PACKAGE_PREFIX;
 
-use super::consent::agree;
+use super::consent::confirm_changes;
 use super::hosting::bytes;
-use super::progress::Shown;
+use super::progress::ProgressDisplay;
 use super::{resources, runtime};
 use crate::cli::{Global, PackagesUpload, PackagesVerb};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Uploads, lists, rolls out and deletes packages.
 pub(crate) fn packages(verb: PackagesVerb, global: &Global) -> Result<(), Failure> {
@@ -50,12 +50,15 @@ async fn run(verb: PackagesVerb, global: &Global) -> Result<(), Failure> {
         PackagesVerb::Rm { name, version, consent, connection } => {
             let client = client(&connection, global)?;
             revision(&client.package(&name).await?, version.as_deref())?;
-            let what = format!("package/{name} {}", version.as_deref().unwrap_or("(all versions)"));
-            if !agree(consent, &format!("Delete {what} from the server. Agents that have it keep it."))? {
+            let subject = format!("package/{name} {}", version.as_deref().unwrap_or("(all versions)"));
+            if !confirm_changes(
+                consent,
+                &format!("Delete {subject} from the server. Agents that have it keep it."),
+            )? {
                 return Ok(());
             }
             client.delete_package(&name, version.as_deref()).await?;
-            output::line(&format!("{what} deleted"))
+            output::line(&format!("{subject} deleted"))
         }
     }
 }
@@ -99,7 +102,7 @@ fn versions(package: &Package) -> String {
                 bytes(file.size),
                 signed,
                 digest,
-                safe(&one.author),
+                sanitize(&one.author),
             ]
         })
     });
@@ -121,9 +124,10 @@ fn open(path: &Path, limit: u64) -> Result<(File, u64), Failure> {
 }
 
 fn signature(args: &PackagesUpload) -> Result<Option<String>, Failure> {
-    let mut beside = args.file.clone().into_os_string();
-    beside.push(".minisig");
-    let Some(path) = args.signature.clone().or(Some(PathBuf::from(beside)).filter(|path| path.exists()))
+    let mut default_path = args.file.clone().into_os_string();
+    default_path.push(".minisig");
+    let Some(path) =
+        args.signature.clone().or(Some(PathBuf::from(default_path)).filter(|path| path.exists()))
     else {
         output::warning("no signature found; agents that verify signatures refuse unsigned packages");
         return Ok(None);
@@ -145,7 +149,7 @@ async fn upload(args: PackagesUpload, global: &Global) -> Result<(), Failure> {
     let mut cursor = file.try_clone().map_err(|error| Failure::of(&error))?;
     let upload = PackageUpload { platform, r#type: kind, signature, sha256 };
     let mut sending = std::pin::pin!(client.upload_package(&name, &version, upload, file.into()));
-    let mut shown = Shown::new();
+    let mut shown = ProgressDisplay::new();
     let period = Duration::from_millis(if std::io::stderr().is_terminal() { 250 } else { 10_000 });
     let package = loop {
         match tokio::time::timeout(period, &mut sending).await {

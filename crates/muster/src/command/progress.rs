@@ -1,75 +1,74 @@
-//! How far something is, on standard error: lines that change in place on a terminal, a line for each change elsewhere.
+//! Progress output on standard error: redrawn in place on a terminal, otherwise one line per change.
 
 use std::io::{self, IsTerminal, Write};
 
-/// What a terminal has when it does not say how wide it is.
-const USUAL_WIDTH: usize = 80;
+/// Fallback if the terminal does not report its width.
+const DEFAULT_WIDTH: usize = 80;
 
-/// The lines that were shown last.
-pub(super) struct Shown {
-    /// What is shown.
+/// Displays progress lines.
+pub(super) struct ProgressDisplay {
+    /// The lines currently displayed.
     last: Vec<String>,
-    /// How many lines of it say how far something is; one after them says that the server does not answer.
-    known: usize,
+    /// Number of progress lines in `last`. An extra line after them is the outage message.
+    progress_len: usize,
     on_terminal: bool,
 }
 
-impl Shown {
+impl ProgressDisplay {
     pub(super) fn new() -> Self {
-        Self { last: Vec::new(), known: 0, on_terminal: io::stderr().is_terminal() }
+        Self { last: Vec::new(), progress_len: 0, on_terminal: io::stderr().is_terminal() }
     }
 
-    /// Shows one line.
     pub(super) fn show(&mut self, text: &str) {
         self.show_all(&[text.to_owned()]);
     }
 
-    /// Shows lines in place of those before. They must hold no line ends.
+    /// Replaces the displayed lines. They must not contain line breaks.
     pub(super) fn show_all(&mut self, lines: &[String]) {
-        self.known = lines.len();
-        self.put(lines);
+        self.progress_len = lines.len();
+        self.draw(lines);
     }
 
-    /// Says below what was known last that the server does not answer: once, until there is something to show again.
-    pub(super) fn away(&mut self, why: &str) {
-        if self.last.len() == self.known {
-            let known = self.last.iter().cloned();
-            self.put(&known.chain([why.to_owned()]).collect::<Vec<_>>());
+    /// Appends an outage message below the last progress, once until the next update.
+    pub(super) fn show_outage(&mut self, message: &str) {
+        if self.last.len() == self.progress_len {
+            let progress = self.last.iter().cloned();
+            self.draw(&progress.chain([message.to_owned()]).collect::<Vec<_>>());
         }
     }
 
-    fn put(&mut self, lines: &[String]) {
+    fn draw(&mut self, lines: &[String]) {
         if self.last == lines {
             return;
         }
         let mut err = io::stderr().lock();
-        // Nobody is told when standard error is closed; the exit code says how it ended.
+        // Ignore a closed standard error; the exit code still reports the outcome.
         let _ = match self.on_terminal {
             true => self.redraw(&mut err, lines),
-            false => self.fresh(lines).try_for_each(|line| writeln!(err, "{line}")),
+            false => self.new_lines(lines).try_for_each(|line| writeln!(err, "{line}")),
         };
         self.last = lines.to_vec();
     }
 
-    /// Lines that were not shown a moment ago.
-    fn fresh<'l>(&self, lines: &'l [String]) -> impl Iterator<Item = &'l String> {
+    /// The lines that are not currently displayed.
+    fn new_lines<'l>(&self, lines: &'l [String]) -> impl Iterator<Item = &'l String> {
         lines.iter().filter(|line| !self.last.contains(line))
     }
 
     fn redraw(&self, err: &mut impl Write, lines: &[String]) -> io::Result<()> {
-        // A line that wraps would take more room than is cleared.
-        let width = comfy_table::Table::new().width().map_or(USUAL_WIDTH, usize::from);
+        // Truncate lines, because a wrapped line would not be cleared completely.
+        let width = comfy_table::Table::new().width().map_or(DEFAULT_WIDTH, usize::from);
         if self.last.len() > 1 {
             write!(err, "\u{1b}[{}A", self.last.len() - 1)?;
         }
-        let cut: Vec<String> =
+        let truncated: Vec<String> =
             lines.iter().map(|line| line.chars().take(width.saturating_sub(1)).collect()).collect();
-        write!(err, "\r\u{1b}[J{}", cut.join("\n"))?;
+        write!(err, "\r\u{1b}[J{}", truncated.join("\n"))?;
         err.flush()
     }
 }
 
-impl Drop for Shown {
+impl Drop for ProgressDisplay {
     fn drop(&mut self) {
         if self.on_terminal && !self.last.is_empty() {
             let _ = writeln!(io::stderr());
@@ -82,17 +81,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_is_away_is_said_once_and_nothing_is_said_twice_when_it_is_back() {
-        let mut shown = Shown { last: Vec::new(), known: 0, on_terminal: false };
+    fn outage_is_shown_once_and_lines_are_not_repeated_after_recovery() {
+        let mut display = ProgressDisplay { last: Vec::new(), progress_len: 0, on_terminal: false };
         let lines = |texts: &[&str]| texts.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
-        shown.show_all(&lines(&["running", "web: waits"]));
-        shown.away("no answer");
-        assert_eq!(shown.last, lines(&["running", "web: waits", "no answer"]));
-        shown.away("no answer, in other words");
-        assert_eq!(shown.last, lines(&["running", "web: waits", "no answer"]));
-        assert_eq!(shown.fresh(&lines(&["running", "web: done"])).collect::<Vec<_>>(), ["web: done"]);
-        shown.show_all(&lines(&["running", "web: done"]));
-        shown.away("no answer");
-        assert_eq!(shown.last, lines(&["running", "web: done", "no answer"]));
+        display.show_all(&lines(&["running", "web: waits"]));
+        display.show_outage("no answer");
+        assert_eq!(display.last, lines(&["running", "web: waits", "no answer"]));
+        display.show_outage("no answer, in other words");
+        assert_eq!(display.last, lines(&["running", "web: waits", "no answer"]));
+        assert_eq!(display.new_lines(&lines(&["running", "web: done"])).collect::<Vec<_>>(), ["web: done"]);
+        display.show_all(&lines(&["running", "web: done"]));
+        display.show_outage("no answer");
+        assert_eq!(display.last, lines(&["running", "web: done", "no answer"]));
     }
 }

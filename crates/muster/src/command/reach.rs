@@ -1,21 +1,21 @@
-//! Whom a change is for, and what to say when that is nobody.
+//! Resolves `--selector` and `--all`, and warns when a change would reach no agent.
 
 use api::assignments::Preview;
 use model::Selector;
 
-use crate::cli::Reach;
+use crate::cli::SelectorArgs;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// The selector of a command that changes something; empty: every agent, which somebody said with `--all`.
-pub(super) fn selector(reach: &Reach) -> Result<String, Failure> {
-    let text = chosen(reach.selector.as_deref(), reach.all)?;
+/// The required selector of a mutating command. Empty means all agents, and requires `--all`.
+pub(super) fn selector(args: &SelectorArgs) -> Result<String, Failure> {
+    let text = optional_selector(args.selector.as_deref(), args.all)?;
     text.ok_or_else(|| Failure::usage("specify agents with --selector, or --all for every agent"))
 }
 
-/// The same where it may be left out. The API takes an empty selector for every agent; here that has to be said, for a
-/// variable of a script that happens to be empty must not mean the whole fleet.
-pub(super) fn chosen(selector: Option<&str>, all: bool) -> Result<Option<String>, Failure> {
+/// Like `selector`, but optional. The API treats an empty selector as all agents. The CLI requires `--all` for that, so
+/// that an empty variable in a script cannot select the whole fleet.
+pub(super) fn optional_selector(selector: Option<&str>, all: bool) -> Result<Option<String>, Failure> {
     match (all, selector) {
         (true, _) => Ok(Some(String::new())),
         (false, None) => Ok(None),
@@ -43,13 +43,13 @@ pub(super) fn warn_of_pattern(selector: &str) {
     }
 }
 
-/// A selector for people; none is everybody.
+/// Formats a selector for display. An empty one matches all agents.
 pub(super) fn selector_text(selector: &str) -> String {
-    if selector.is_empty() { "(every agent)".to_owned() } else { safe(selector) }
+    if selector.is_empty() { "(every agent)".to_owned() } else { sanitize(selector) }
 }
 
-/// What to warn of when a revision would reach nobody now.
-pub(super) fn nobody(preview: &Preview) -> Option<String> {
+/// Returns a warning if a revision would currently reach no agent.
+pub(super) fn no_agents_warning(preview: &Preview) -> Option<String> {
     let Preview { matched, gets, offline, incapable, outranked, overridden, .. } = *preview;
     let others = incapable + outranked + overridden;
     match (matched, gets, offline) {
@@ -70,25 +70,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_agent_is_meant_only_when_it_is_said() {
+    fn selecting_all_agents_requires_the_all_flag() {
         for text in ["", " ", "\t"] {
-            let failure = chosen(Some(text), false).unwrap_err();
+            let failure = optional_selector(Some(text), false).unwrap_err();
             assert!(failure.to_string().contains("every agent"), "{text:?}: {failure}");
         }
-        assert_eq!(chosen(None, true), Ok(Some(String::new())));
-        assert_eq!(chosen(None, false), Ok(None));
-        assert_eq!(chosen(Some("env == prod"), false), Ok(Some("env=prod".to_owned())));
-        assert!(chosen(Some("a in ("), false).unwrap_err().to_string().starts_with("--selector: "));
+        assert_eq!(optional_selector(None, true), Ok(Some(String::new())));
+        assert_eq!(optional_selector(None, false), Ok(None));
+        assert_eq!(optional_selector(Some("env == prod"), false), Ok(Some("env=prod".to_owned())));
+        assert!(
+            optional_selector(Some("a in ("), false).unwrap_err().to_string().starts_with("--selector: ")
+        );
     }
 
     #[test]
-    fn a_change_that_reaches_nobody_is_warned_of() {
+    fn warns_when_a_change_reaches_no_agent() {
         let none = Preview::default();
         let one = Preview { matched: 1, ..none.clone() };
-        assert!(nobody(&none).unwrap().contains("currently matches no agents"));
-        assert!(nobody(&Preview { incapable: 1, ..one.clone() }).unwrap().contains("cannot be configured"));
-        assert!(nobody(&Preview { offline: 1, ..one.clone() }).unwrap().contains("on reconnect"));
-        assert_eq!(nobody(&Preview { gets: 1, ..one.clone() }), None);
-        assert_eq!(nobody(&one), None, "it has it already");
+        assert!(no_agents_warning(&none).unwrap().contains("currently matches no agents"));
+        assert!(
+            no_agents_warning(&Preview { incapable: 1, ..one.clone() })
+                .unwrap()
+                .contains("cannot be configured")
+        );
+        assert!(no_agents_warning(&Preview { offline: 1, ..one.clone() }).unwrap().contains("on reconnect"));
+        assert_eq!(no_agents_warning(&Preview { gets: 1, ..one.clone() }), None);
+        assert_eq!(no_agents_warning(&one), None, "it has it already");
     }
 }

@@ -2,20 +2,20 @@
 
 use api::layers::{RenderedConfig, RenderedPart};
 
-use super::agents::whole_uid;
+use super::agents::resolve_uid;
 use crate::cli::{ConfigsRender, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(super) async fn render(args: ConfigsRender, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let rendered = client.rendered_config(&whole_uid(&client, &args.agent).await?).await?;
+    let rendered = client.rendered_config(&resolve_uid(&client, &args.agent).await?).await?;
     let names = || rendered.parts.iter().map(|part| part.config.clone()).collect();
     output::value(args.output.format, &rendered, || page(&rendered), names)?;
     match &rendered.withheld {
-        Some(why) => {
-            Err(Failure::new(Kind::Conflict, format!("the agent is offered nothing: {}", safe(why))))
+        Some(reason) => {
+            Err(Failure::new(Kind::Conflict, format!("the agent is offered nothing: {}", sanitize(reason))))
         }
         None => Ok(()),
     }
@@ -28,13 +28,13 @@ fn page(rendered: &RenderedConfig) -> String {
         lines.push("# No configuration is assigned to this agent.".to_owned());
     }
     for one in &rendered.variables {
-        lines.push(format!("# variable {} = {} ({})", safe(&one.key), safe(&one.value), one.source));
+        lines.push(format!("# variable {} = {} ({})", sanitize(&one.key), sanitize(&one.value), one.source));
     }
-    lines.extend(rendered.conflicts.iter().map(|conflict| format!("# conflict {}", safe(conflict))));
+    lines.extend(rendered.conflicts.iter().map(|conflict| format!("# conflict {}", sanitize(conflict))));
     lines.extend(rendered.hash.iter().map(|hash| format!("# hash {hash}")));
     for file in &rendered.files {
-        lines.push(format!("--- # file {:?}", safe(&file.name)));
-        lines.extend(file.body.lines().map(safe));
+        lines.push(format!("--- # file {:?}", sanitize(&file.name)));
+        lines.extend(file.body.lines().map(sanitize));
     }
     lines.join("\n")
 }
@@ -44,6 +44,6 @@ fn part(part: &RenderedPart) -> Vec<String> {
     let revision =
         part.revision.map_or_else(|| "adds nothing".to_owned(), |number| format!("revision {number}"));
     let by = part.assignment.as_ref().map_or_else(|| "pinned".to_owned(), |id| format!("assignment {id}"));
-    let details = part.provides.iter().chain(&part.reason).map(|text| format!("#   {}", safe(text)));
-    [format!("# {kind} {} {revision} ({by})", safe(&part.config))].into_iter().chain(details).collect()
+    let details = part.provides.iter().chain(&part.reason).map(|text| format!("#   {}", sanitize(text)));
+    [format!("# {kind} {} {revision} ({by})", sanitize(&part.config))].into_iter().chain(details).collect()
 }

@@ -3,7 +3,7 @@
 use api::Client;
 use api::assignments::{AssignmentQuery, AssignmentStatus};
 
-use super::assign::{self, Goal};
+use super::assign::{self, TargetRevision};
 use super::{reach, rollout};
 use crate::cli::{AssignmentsCreate, Global, RolloutArgs, RolloutOptions, Target};
 use crate::context::client;
@@ -25,7 +25,8 @@ pub(super) async fn roll_out(
         options;
     let selector = reach::selector(&reach)?;
     let existing = assignments(&client(&connection, global)?, &resource).await?.into_iter().find(|one| {
-        assign::is_same(&selector, &one.selector) && priority.is_none_or(|priority| priority == one.priority)
+        assign::is_same_selector(&selector, &one.selector)
+            && priority.is_none_or(|priority| priority == one.priority)
     });
     let Some(one) = existing else {
         let target = Target {
@@ -42,7 +43,7 @@ pub(super) async fn roll_out(
     };
     let args =
         RolloutArgs { id: one.id.clone(), batch_percent, strategy, consent, waiting, output, connection };
-    assign::set_revision(args, Goal::Number(revision), global).await
+    assign::set_revision(args, TargetRevision::Number(revision), global).await
 }
 
 /// The progress of each of the resource's assignments.

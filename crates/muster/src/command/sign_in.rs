@@ -6,7 +6,7 @@ use api::scopes::Scope;
 use api::session::sign_in::{CiRule, SignInSettings, SignInUser, SsoGroup, SsoProvider};
 
 use super::consent::confirm;
-use super::login::{ask, password};
+use super::login::{password, prompt_line};
 use super::runtime;
 use crate::cli::Global;
 use crate::cli::sign_in::{
@@ -14,7 +14,7 @@ use crate::cli::sign_in::{
 };
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
 /// Runs one of the three commands.
 pub(crate) fn sign_in(command: SignInCommand, global: &Global) -> Result<(), Failure> {
@@ -32,13 +32,13 @@ async fn sso(verb: SsoVerb, global: &Global) -> Result<(), Failure> {
         SsoVerb::Map { group, role, scope, connection } => {
             let group = SsoGroup { name: group, role: role.as_str().to_owned(), scope: scope.scope() };
             client(&connection, global)?.set_sso_group(&group).await?;
-            let (name, place) = (safe(&group.name), place(group.scope.as_ref()));
-            output::line(&format!("Members of {name} have the role {} ({place}).", group.role))
+            let (name, scope_label) = (sanitize(&group.name), describe_scope(group.scope.as_ref()));
+            output::line(&format!("Members of {name} have the role {} ({scope_label}).", group.role))
         }
         SsoVerb::Unmap { group, remove } => {
-            let question = format!("End the access that group {} gives.", safe(&group));
-            confirmed(&remove, &question, global)?.delete_sso_group(&group).await?;
-            output::line(&format!("Group {} no longer gives access.", safe(&group)))
+            let question = format!("End the access that group {} gives.", sanitize(&group));
+            confirm_and_connect(&remove, &question, global)?.delete_sso_group(&group).await?;
+            output::line(&format!("Group {} no longer gives access.", sanitize(&group)))
         }
         SsoVerb::Users(Show { output, connection }) => {
             let users = client(&connection, global)?.sign_in_settings().await?.users;
@@ -49,7 +49,7 @@ async fn sso(verb: SsoVerb, global: &Global) -> Result<(), Failure> {
         SsoVerb::PasswordLogin { state, mut remove } => {
             remove.yes |= state == "on";
             let question = "Switch password login off and end the sessions of local users.";
-            confirmed(&remove, question, global)?.set_password_login(state == "on").await?;
+            confirm_and_connect(&remove, question, global)?.set_password_login(state == "on").await?;
             output::line(match state.as_str() {
                 "on" => "Password login is on.",
                 _ => {
@@ -59,7 +59,7 @@ async fn sso(verb: SsoVerb, global: &Global) -> Result<(), Failure> {
         }
         SsoVerb::Rm(remove) => {
             let question = "Remove the provider and end the access of its users.";
-            confirmed(&remove, question, global)?.delete_sso_provider().await?;
+            confirm_and_connect(&remove, question, global)?.delete_sso_provider().await?;
             output::line("Single sign-on removed.")
         }
     }
@@ -110,8 +110,10 @@ fn print(show: &Show, settings: &SignInSettings) -> Result<(), Failure> {
         lines.push(("redirect URI", settings.redirect_uri.clone()));
         lines.push(("password login", if settings.password_login { "on" } else { "off" }.to_owned()));
         lines.retain(|(_, value)| !value.is_empty());
-        let head: String = lines.iter().map(|(name, value)| format!("{name:<16}{}\n", safe(value))).collect();
-        let row = |it: &SsoGroup| vec![safe(&it.name), safe(&it.role), place(it.scope.as_ref())];
+        let head: String =
+            lines.iter().map(|(name, value)| format!("{name:<16}{}\n", sanitize(value))).collect();
+        let row =
+            |it: &SsoGroup| vec![sanitize(&it.name), sanitize(&it.role), describe_scope(it.scope.as_ref())];
         match settings.groups.as_slice() {
             [] => format!("{head}\nNo group gives access. Add one with: muster sso map GROUP --role ROLE"),
             groups => {
@@ -135,45 +137,45 @@ fn user_row(user: &SignInUser) -> Vec<String> {
             it.error.unwrap_or_default(),
         ],
     };
-    [&user.name].into_iter().chain(&cells).map(|it| safe(it)).collect()
+    [&user.name].into_iter().chain(&cells).map(|it| sanitize(it)).collect()
 }
 
 async fn totp(verb: TotpVerb, global: &Global) -> Result<(), Failure> {
     match verb {
         TotpVerb::Status(Show { output, connection }) => {
             let status = client(&connection, global)?.totp_status().await?;
-            let left = counted(status.recovery_codes_left, "recovery code", "recovery codes");
+            let remaining = pluralize(status.recovery_codes_left, "recovery code", "recovery codes");
             let text = || match (status.local, status.enabled) {
                 (false, _) => {
                     "You sign in through the identity provider, which manages second factors.".to_owned()
                 }
                 (true, false) => "No second factor. Add one with: muster totp enable".to_owned(),
-                (true, true) => format!("Second factor enabled; {left} left."),
+                (true, true) => format!("Second factor enabled; {remaining} left."),
             };
             output::value(output.format, &status, text, Vec::new)
         }
         TotpVerb::Enable { password_stdin, connection } => {
             let client = client(&connection, global)?;
             let user = client.session().await?.user.name;
-            let password = if password_stdin { ask("")? } else { password(false, &user)? };
+            let password = if password_stdin { prompt_line("")? } else { password(false, &user)? };
             let secret = client.begin_totp(password).await?;
-            let (key, uri) = (safe(&secret.secret), safe(&secret.otpauth_uri));
+            let (key, uri) = (sanitize(&secret.secret), sanitize(&secret.otpauth_uri));
             output::line(&format!("Add this key to your authenticator app:\n  {key}\n  {uri}"))?;
-            let codes = client.confirm_totp(ask("Code from the app: ")?).await?.recovery_codes;
-            let codes: String = codes.iter().map(|code| format!("\n  {}", safe(code))).collect();
+            let codes = client.confirm_totp(prompt_line("Code from the app: ")?).await?.recovery_codes;
+            let codes: String = codes.iter().map(|code| format!("\n  {}", sanitize(code))).collect();
             output::line(&format!(
                 "Second factor enabled. Each of these recovery codes works once; they are not shown again:{codes}"
             ))
         }
         TotpVerb::Disable { code, connection } => {
             let client = client(&connection, global)?;
-            client.disable_totp(code.map_or_else(|| ask("Code or recovery code: "), Ok)?).await?;
+            client.disable_totp(code.map_or_else(|| prompt_line("Code or recovery code: "), Ok)?).await?;
             output::line("Second factor removed.")
         }
         TotpVerb::Reset { name, remove } => {
-            let question = format!("Remove the second factor of {}.", safe(&name));
-            confirmed(&remove, &question, global)?.reset_totp(&name).await?;
-            output::line(&format!("{} has no second factor now.", safe(&name)))
+            let question = format!("Remove the second factor of {}.", sanitize(&name));
+            confirm_and_connect(&remove, &question, global)?.reset_totp(&name).await?;
+            output::line(&format!("{} has no second factor now.", sanitize(&name)))
         }
     }
 }
@@ -183,10 +185,11 @@ async fn ci_rules(verb: CiRulesVerb, global: &Global) -> Result<(), Failure> {
         CiRulesVerb::List(Show { output, connection }) => {
             let list = client(&connection, global)?.ci_rules().await?;
             let row = |it: &CiRule| {
-                let (audience, scope) = (it.audience.clone().unwrap_or_default(), place(it.scope.as_ref()));
+                let (audience, scope) =
+                    (it.audience.clone().unwrap_or_default(), describe_scope(it.scope.as_ref()));
                 let cells =
                     [&it.name, &it.issuer, &audience, &pairs(&it.claims), &it.role, &scope, &it.created_by];
-                cells.map(|cell| safe(cell)).to_vec()
+                cells.map(|cell| sanitize(cell)).to_vec()
             };
             let head = ["name", "issuer", "audience", "claims", "role", "scope", "owner"];
             let table = || output::table(&head, list.items.iter().map(row));
@@ -210,7 +213,8 @@ async fn ci_rules(verb: CiRulesVerb, global: &Global) -> Result<(), Failure> {
                 CiRule { name, issuer, audience, claims, role, scope, lifetime, created_by: String::new() };
             let client = client(&show.connection, global)?;
             let rule = client.create_ci_rule(&rule).await?;
-            let (name, audience) = (safe(&rule.name), safe(rule.audience.as_deref().unwrap_or_default()));
+            let (name, audience) =
+                (sanitize(&rule.name), sanitize(rule.audience.as_deref().unwrap_or_default()));
             let text = || {
                 let url = client.base();
                 format!(
@@ -220,14 +224,14 @@ async fn ci_rules(verb: CiRulesVerb, global: &Global) -> Result<(), Failure> {
             output::value(show.output.format, &rule, text, || vec![rule.name.clone()])
         }
         CiRulesVerb::Rm { name, remove } => {
-            let question = format!("Remove CI rule {} and revoke its tokens.", safe(&name));
-            confirmed(&remove, &question, global)?.delete_ci_rule(&name).await?;
-            output::line(&format!("CI rule {} removed.", safe(&name)))
+            let question = format!("Remove CI rule {} and revoke its tokens.", sanitize(&name));
+            confirm_and_connect(&remove, &question, global)?.delete_ci_rule(&name).await?;
+            output::line(&format!("CI rule {} removed.", sanitize(&name)))
         }
     }
 }
 
-fn confirmed(remove: &Remove, question: &str, global: &Global) -> Result<api::Client, Failure> {
+fn confirm_and_connect(remove: &Remove, question: &str, global: &Global) -> Result<api::Client, Failure> {
     let client = client(&remove.connection, global)?;
     if !remove.yes {
         confirm(question)?;
@@ -235,8 +239,8 @@ fn confirmed(remove: &Remove, question: &str, global: &Global) -> Result<api::Cl
     Ok(client)
 }
 
-fn place(scope: Option<&Scope>) -> String {
-    scope.map_or_else(|| "everywhere".to_owned(), |scope| safe(&scope.to_string()))
+fn describe_scope(scope: Option<&Scope>) -> String {
+    scope.map_or_else(|| "everywhere".to_owned(), |scope| sanitize(&scope.to_string()))
 }
 
 fn pairs(map: &BTreeMap<String, String>) -> String {

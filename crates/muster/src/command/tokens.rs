@@ -9,9 +9,9 @@ use super::runtime;
 use crate::cli::{Global, TokensArgs, TokensCreate, TokensList, TokensRevoke, TokensVerb};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Lists, makes and revokes enrolment tokens.
+/// Lists, creates and revokes enrolment tokens.
 pub(crate) fn tokens(args: TokensArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
     match args.verb {
@@ -47,7 +47,7 @@ fn row(one: &AgentToken) -> Vec<String> {
     let or = |text: &Option<String>, none: &str| text.clone().unwrap_or_else(|| none.to_owned());
     vec![
         token.id.clone(),
-        safe(&token.label),
+        sanitize(&token.label),
         if token.revoked_at.is_some() { "revoked" } else { "valid" }.to_owned(),
         token.agents.to_string(),
         token.created_at.clone(),
@@ -66,9 +66,9 @@ async fn create(args: TokensCreate, global: &Global) -> Result<(), Failure> {
     new.expires_in_seconds = seconds("expires", &args.expires)?;
     new.agent_expiry_seconds = seconds("agent-expiry", &args.agent_expiry)?;
     new.label = args.label;
-    for word in &args.agent_label {
-        let invalid = || Failure::usage(format!("--agent-label: invalid label {word:?}; use KEY=VALUE"));
-        let (key, value) = word.split_once('=').ok_or_else(invalid)?;
+    for label in &args.agent_label {
+        let invalid = || Failure::usage(format!("--agent-label: invalid label {label:?}; use KEY=VALUE"));
+        let (key, value) = label.split_once('=').ok_or_else(invalid)?;
         new.agent_labels.insert(key.to_owned(), value.to_owned());
     }
     let created = client(&args.connection, global)?.create_agent_token(&new).await?;
@@ -76,7 +76,7 @@ async fn create(args: TokensCreate, global: &Global) -> Result<(), Failure> {
         format!(
             "{}\nThis token ({}, id {}) is shown once. Agents send it as: Authorization: Bearer <token>",
             created.token,
-            safe(&created.item.label),
+            sanitize(&created.item.label),
             created.item.id
         )
     };
@@ -93,7 +93,7 @@ async fn revoke(args: TokensRevoke, global: &Global) -> Result<(), Failure> {
             "Revoke token {} ({}): {} agents are bound to it; connected agents are disconnected \
              immediately and cannot reconnect with it.",
             token.id,
-            safe(&token.label),
+            sanitize(&token.label),
             token.agents
         );
         confirm(&question)?;

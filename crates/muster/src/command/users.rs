@@ -14,9 +14,9 @@ use crate::cli::access::{
 };
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Lists, makes, changes and removes users.
+/// Lists, creates, changes and removes users.
 pub(crate) fn users(args: UsersArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
     match args.verb {
@@ -34,7 +34,7 @@ async fn list(args: UsersList, global: &Global) -> Result<(), Failure> {
         let row = |ScopedAccount { account: user, scope, .. }: &ScopedAccount| {
             let state = if user.disabled { "disabled" } else { "active" };
             vec![
-                safe(&user.name),
+                sanitize(&user.name),
                 user.role.clone(),
                 state.to_owned(),
                 user.created_at.clone(),
@@ -52,10 +52,18 @@ async fn create(args: UsersCreate, global: &Global) -> Result<(), Failure> {
     let password = args.password_stdin.then(|| lines(1)).transpose()?;
     let password = password.and_then(|mut lines| lines.pop());
     let mut new = NewScopedAccount::default();
-    (new.name, new.role) = (args.name, args.role.as_str().to_owned());
-    (new.password, new.scope) = (password, args.scope.scope());
-    let made = client(&args.connection, global)?.create_scoped_user(&new).await?;
-    output::value(args.output.format, &made, || told(&made, "created"), || vec![made.account.name.clone()])
+    new.name = args.name;
+    new.role = args.role.as_str().to_owned();
+    new.password = password;
+    new.scope = args.scope.scope();
+
+    let created = client(&args.connection, global)?.create_scoped_user(&new).await?;
+    output::value(
+        args.output.format,
+        &created,
+        || describe(&created, "created"),
+        || vec![created.account.name.clone()],
+    )
 }
 
 async fn set(args: UsersSet, global: &Global) -> Result<(), Failure> {
@@ -67,26 +75,28 @@ async fn set(args: UsersSet, global: &Global) -> Result<(), Failure> {
     let mut change = ScopedAccountChange::default();
     change.role = args.role.map(|role| role.as_str().to_owned());
     change.disabled = (args.disable || args.enable).then_some(args.disable);
-    (change.password, change.scope, change.unscoped) = (password, args.scope.scope(), args.unscoped);
+    change.password = password;
+    change.scope = args.scope.scope();
+    change.unscoped = args.unscoped;
     let changed = client(&args.connection, global)?.change_scoped_user(&args.name, &change).await?;
     output::value(
         args.output.format,
         &changed,
-        || told(&changed, "updated"),
+        || describe(&changed, "updated"),
         || vec![changed.account.name.clone()],
     )
 }
 
 /// Where a role applies.
 pub(super) fn scope_text(scope: Option<&Scope>) -> String {
-    scope.map_or_else(|| "everywhere".to_owned(), |scope| safe(&scope.to_string()))
+    scope.map_or_else(|| "everywhere".to_owned(), |scope| sanitize(&scope.to_string()))
 }
 
-/// A user in words, with a password that was made for it.
-fn told(ScopedAccount { account: user, scope, .. }: &ScopedAccount, what: &str) -> String {
+/// Describes a user, including a generated password if there is one.
+fn describe(ScopedAccount { account: user, scope, .. }: &ScopedAccount, action: &str) -> String {
     let scope = scope.as_ref().map(|it| format!(" of {}", scope_text(Some(it)))).unwrap_or_default();
     let state = if user.disabled { ", disabled" } else { "" };
-    let line = format!("User {} {what} ({}{scope}{state}).", safe(&user.name), user.role);
+    let line = format!("User {} {action} ({}{scope}{state}).", sanitize(&user.name), user.role);
     match &user.password {
         Some(password) => format!("{line}\npassword  {password}\nThis password is shown once."),
         None => line,
@@ -95,21 +105,22 @@ fn told(ScopedAccount { account: user, scope, .. }: &ScopedAccount, what: &str) 
 
 async fn rm(args: UsersRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let name = safe(&args.name);
+    let name = sanitize(&args.name);
     if !args.yes {
         confirm(&format!(
             "Remove user {name}: sessions end, API tokens and unused join tokens are revoked."
         ))?;
     }
     // Read first, because admins can remove themselves.
-    let left = client.created_access(&args.name).await;
+    let created_access = client.created_access(&args.name).await;
     client.delete_user(&args.name).await?;
     output::line(&format!("User {name} removed."))?;
-    match left {
-        Ok(left) if left.items.is_empty() => Ok(()),
-        Ok(left) => {
-            output::line(&format!("\nReview the access that {name} created:\n{}", review(&left.items)))
-        }
+    match created_access {
+        Ok(created_access) if created_access.items.is_empty() => Ok(()),
+        Ok(created_access) => output::line(&format!(
+            "\nReview the access that {name} created:\n{}",
+            review(&created_access.items)
+        )),
         Err(error) => {
             output::warning(&format!("cannot list the access that {name} created: {error}"));
             Ok(())
@@ -120,7 +131,7 @@ async fn rm(args: UsersRm, global: &Global) -> Result<(), Failure> {
 async fn access(args: &UsersAccess, global: &Global) -> Result<(), Failure> {
     let list = client(&args.connection, global)?.created_access(&args.name).await?;
     let table = || match list.items.is_empty() {
-        true => format!("No access created by {}.", safe(&args.name)),
+        true => format!("No access created by {}.", sanitize(&args.name)),
         false => review(&list.items),
     };
     output::value(args.output.format, &list, table, || {
@@ -131,7 +142,7 @@ async fn access(args: &UsersAccess, global: &Global) -> Result<(), Failure> {
 /// Each item with the command that ends its access.
 fn review(items: &[CreatedAccess]) -> String {
     let rows = items.iter().map(|item| {
-        let name = safe(&item.name);
+        let name = sanitize(&item.name);
         let command = match item.kind.as_str() {
             "token" => format!("muster tokens revoke {name}"),
             "host" => format!("muster hosts rm {name}"),
@@ -142,7 +153,7 @@ fn review(items: &[CreatedAccess]) -> String {
             "alert-channel" => format!("muster alerts channels rm {name}"),
             _ => String::new(),
         };
-        vec![safe(&item.kind), name, safe(&item.label), command]
+        vec![sanitize(&item.kind), name, sanitize(&item.label), command]
     });
     output::table(&["kind", "name", "label", "to end it"], rows)
 }
@@ -154,19 +165,19 @@ pub(crate) fn passwd(args: &PasswdArgs, global: &Global) -> Result<(), Failure> 
         let mut lines = lines(2)?.into_iter();
         PasswordChange { current: lines.next().unwrap_or_default(), new: lines.next().unwrap_or_default() }
     } else {
-        asked()?
+        prompt_password_change()?
     };
     runtime()?.block_on(client.change_password(&change))?;
     output::line("Password changed; your other sessions were logged out.")
 }
 
-fn asked() -> Result<PasswordChange, Failure> {
+fn prompt_password_change() -> Result<PasswordChange, Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::new(Kind::Usage, "cannot prompt for passwords without a terminal")
             .hint("Pass the current and new passwords with --password-stdin, one per line."));
     }
-    let ask = |what: &str| {
-        rpassword::prompt_password(what).map_err(|error| Failure::new(Kind::Usage, error.to_string()))
+    let ask = |prompt: &str| {
+        rpassword::prompt_password(prompt).map_err(|error| Failure::new(Kind::Usage, error.to_string()))
     };
     let (current, new) = (ask("Current password: ")?, ask("New password: ")?);
     if ask("Confirm new password: ")? != new {
@@ -175,14 +186,14 @@ fn asked() -> Result<PasswordChange, Failure> {
     Ok(PasswordChange { current, new })
 }
 
-/// So many lines from standard input.
+/// Reads exactly `count` non-empty lines from standard input.
 fn lines(count: usize) -> Result<Vec<String>, Failure> {
     let text = super::files::secret_text(io::stdin(), "the password")
         .map_err(|it| Failure::usage(it.to_string()))?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     if lines.len() != count || lines.iter().any(String::is_empty) {
-        let what = if count == 1 { "one line" } else { "two lines, the current and the new password," };
-        return Err(Failure::usage(format!("--password-stdin: {what} must come from standard input")));
+        let expected = if count == 1 { "one line" } else { "two lines, the current and the new password," };
+        return Err(Failure::usage(format!("--password-stdin: {expected} must come from standard input")));
     }
     Ok(lines)
 }

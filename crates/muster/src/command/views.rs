@@ -1,13 +1,13 @@
-//! `muster views`: the queries of the list of agents that were given a name. What they hold is in `api::views`.
+//! `muster views`: saved agent list filters. `api::views` defines them.
 
 use api::views::{NewView, View, ViewQuery};
 
-use super::configs::known_config;
+use super::configs::ensure_config_exists;
 use super::runtime;
 use crate::cli::{Global, ViewsArgs, ViewsCreate, ViewsList, ViewsRm, ViewsVerb};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Lists, saves and removes views.
 pub(crate) fn views(args: ViewsArgs, global: &Global) -> Result<(), Failure> {
@@ -36,9 +36,9 @@ async fn list(args: ViewsList, global: &Global) -> Result<(), Failure> {
 fn row(view: &View) -> Vec<String> {
     vec![
         view.id.clone(),
-        safe(&view.name),
+        sanitize(&view.name),
         query_text(&view.query),
-        safe(&view.created_by),
+        sanitize(&view.created_by),
         view.created_at.clone(),
     ]
 }
@@ -57,7 +57,7 @@ fn query_text(query: &ViewQuery) -> String {
     ];
     let given = flags
         .iter()
-        .filter_map(|(name, value)| value.as_ref().map(|value| format!("--{name} {:?}", safe(value))));
+        .filter_map(|(name, value)| value.as_ref().map(|value| format!("--{name} {:?}", sanitize(value))));
     given.collect::<Vec<_>>().join(" ")
 }
 
@@ -68,10 +68,10 @@ async fn create(args: ViewsCreate, global: &Global) -> Result<(), Failure> {
     let query = ViewQuery { selector, q: query, state, health, config_state, config, sort, columns };
     let client = client(&connection, global)?;
     if let Some(config) = &query.config {
-        known_config(&client, config).await?;
+        ensure_config_exists(&client, config).await?;
     }
     let view = client.create_view(&NewView { name, query }).await?;
-    let table = || format!("view/{} created: id {}", safe(&view.name), view.id);
+    let table = || format!("view/{} created: id {}", sanitize(&view.name), view.id);
     output::value(output.format, &view, table, || vec![view.id.clone()])
 }
 
@@ -82,5 +82,5 @@ async fn rm(args: ViewsRm, global: &Global) -> Result<(), Failure> {
     let view = by_name.or_else(|| views.iter().find(|view| view.id == args.view));
     let view = view.ok_or_else(|| Failure::new(Kind::NotFound, format!("view {:?} not found", args.view)))?;
     client.delete_view(&view.id).await?;
-    output::line(&format!("view/{} removed", safe(&view.name)))
+    output::line(&format!("view/{} removed", sanitize(&view.name)))
 }

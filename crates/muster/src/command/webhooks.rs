@@ -8,7 +8,7 @@ use crate::cli::Global;
 use crate::cli::webhooks::{NamedWebhook, WebhooksArgs, WebhooksVerb};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Lists, creates, tests and removes webhooks.
 pub(crate) fn webhooks(args: WebhooksArgs, global: &Global) -> Result<(), Failure> {
@@ -33,7 +33,7 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
             let new = NewWebhook { name, url: url.trim().to_owned(), events };
             let created = client(&connection, global)?.create_webhook(&new).await?;
             let table = || {
-                let (secret, name) = (safe(&created.secret), &new.name);
+                let (secret, name) = (sanitize(&created.secret), &new.name);
                 format!(
                     "{secret}\nThis signing secret is shown once. Send a test with: muster webhooks test {name}"
                 )
@@ -42,9 +42,9 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
         }
         WebhooksVerb::Test(NamedWebhook { name, output, connection }) => {
             let sent = client(&connection, global)?.test_webhook(&name).await?;
-            let line = || format!("Test event {}: {}", safe(&sent.id), safe(&sent.state));
+            let line = || format!("Test event {}: {}", sanitize(&sent.id), sanitize(&sent.state));
             output::value(output.format, &sent, line, || vec![sent.id.clone()])?;
-            sent.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, safe(&error))))
+            sent.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, sanitize(&error))))
         }
         WebhooksVerb::Deliveries(NamedWebhook { name, output, connection }) => {
             let list = client(&connection, global)?.webhook_deliveries(&name).await?;
@@ -55,10 +55,10 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
         WebhooksVerb::Rm { name, yes, connection } => {
             let client = client(&connection, global)?;
             if !yes {
-                confirm(&format!("Remove webhook {} and its pending deliveries.", safe(&name)))?;
+                confirm(&format!("Remove webhook {} and its pending deliveries.", sanitize(&name)))?;
             }
             client.delete_webhook(&name).await?;
-            output::line(&format!("Webhook {} removed.", safe(&name)))
+            output::line(&format!("Webhook {} removed.", sanitize(&name)))
         }
     }
 }
@@ -66,14 +66,21 @@ async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
 fn row(it: &Webhook) -> Vec<String> {
     let events = if it.events.is_empty() { "all".to_owned() } else { it.events.join(",") };
     let last = it.last_delivery.as_ref().map_or_else(|| "none".to_owned(), state);
-    vec![safe(&it.name), safe(&it.origin), safe(&events), last]
+    vec![sanitize(&it.name), sanitize(&it.origin), sanitize(&events), last]
 }
 
 fn delivery_row(it: &WebhookDelivery) -> Vec<String> {
     let next = it.next_attempt_at.clone().unwrap_or_default();
-    vec![it.created_at.clone(), safe(&it.event), state(it), it.attempts.to_string(), next, safe(&it.text)]
+    vec![
+        it.created_at.clone(),
+        sanitize(&it.event),
+        state(it),
+        it.attempts.to_string(),
+        next,
+        sanitize(&it.text),
+    ]
 }
 
 pub(super) fn state(it: &WebhookDelivery) -> String {
-    safe(&it.error.as_ref().map_or_else(|| it.state.clone(), |error| format!("{} ({error})", it.state)))
+    sanitize(&it.error.as_ref().map_or_else(|| it.state.clone(), |error| format!("{} ({error})", it.state)))
 }

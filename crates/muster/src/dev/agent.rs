@@ -1,5 +1,5 @@
-//! The demo agent: a small but honest OpAMP agent on `opamp-client`. It reports where it runs, the health of its
-//! parts and its configuration; it takes a remote configuration into memory and says so, or says why not.
+//! The demo agent: a small, real OpAMP agent built on `opamp-client`. It reports its platform, component health and
+//! effective configuration, applies remote configuration in memory, and reports the result.
 
 use std::io;
 use std::path::Path;
@@ -14,8 +14,8 @@ use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 
 use super::breath;
 
-/// How often its parts are looked at.
-const LOOK: Duration = Duration::from_secs(10);
+/// Interval between health reports.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(10);
 
 const CONFIG: &str = "\
 # The demo agent's own configuration. Give it another one and it will run on that.
@@ -37,7 +37,7 @@ service:
       exporters: [otlphttp]
 ";
 
-/// The components that it claims to have, by the key that they stand under. Like a Collector it refuses others.
+/// The components that the agent claims to have, by configuration section. Like a Collector, it rejects any others.
 const COMPONENTS: [(&str, &[&str]); 5] = [
     ("receivers", &["filelog", "hostmetrics", "nop", "otlp", "prometheus"]),
     ("processors", &["attributes", "batch", "filter", "memory_limiter", "resource", "transform"]),
@@ -46,11 +46,11 @@ const COMPONENTS: [(&str, &[&str]); 5] = [
     ("extensions", &["health_check", "zpages"]),
 ];
 
-/// Keeps who the agent is and not what became of the configuration that it was given: that is in memory only, so after a
-/// restart the agent says that it has none, and is given it again.
-struct WhoItIs(FileStorage);
+/// Persists the agent's identity but not its remote configuration status. The configuration is held in memory only, so
+/// after a restart the agent reports none and is offered it again.
+struct IdentityOnlyStorage(FileStorage);
 
-impl Storage for WhoItIs {
+impl Storage for IdentityOnlyStorage {
     fn load(&mut self) -> io::Result<Option<Saved>> {
         Ok(self.0.load()?.map(|saved| Saved { remote_config: None, ..saved }))
     }
@@ -60,9 +60,9 @@ impl Storage for WhoItIs {
     }
 }
 
-/// Runs the agent until its task is ended.
+/// Runs the agent until its task is aborted.
 pub(super) async fn run(url: &str, token: &str, state: &Path) {
-    // A WebSocket, so that what the console does is seen at once.
+    // Use a WebSocket, so that changes in the console take effect immediately.
     let url = url.replacen("http", "ws", 1);
     let started = now_nanos();
     let builder = Client::builder(url)
@@ -75,7 +75,7 @@ pub(super) async fn run(url: &str, token: &str, state: &Path) {
         .health(breath::health(started))
         .effective_config(config(CONFIG))
         .accept_remote_config()
-        .storage(WhoItIs(FileStorage::new(state)));
+        .storage(IdentityOnlyStorage(FileStorage::new(state)));
     let (client, mut events) = match builder.start().await {
         Ok(started) => started,
         Err(error) => {
@@ -83,19 +83,19 @@ pub(super) async fn run(url: &str, token: &str, state: &Path) {
             return;
         }
     };
-    let mut clock = tokio::time::interval(LOOK);
+    let mut clock = tokio::time::interval(HEALTH_INTERVAL);
     loop {
         tokio::select! {
             _ = clock.tick() => client.set_health(breath::health(started)),
             event = events.next() => match event {
-                Some(event) => take(&client, event),
+                Some(event) => handle_event(&client, event),
                 None => return,
             },
         }
     }
 }
 
-fn take(client: &Client, event: Event) {
+fn handle_event(client: &Client, event: Event) {
     match event {
         Event::RemoteConfig(RemoteConfig { hash, config }) => apply(client, hash, config),
         Event::Disconnected { reason, .. } => tracing::debug!("the demo agent is not connected: {reason}"),
@@ -103,19 +103,20 @@ fn take(client: &Client, event: Event) {
     }
 }
 
-/// Runs on a configuration that it understands, else keeps the one that it has. The empty one sends it back to its own.
+/// Applies a valid configuration, and otherwise keeps the current one. An empty configuration restores the built-in
+/// one.
 fn apply(client: &Client, hash: Bytes, offered: AgentConfigMap) {
     let problem = offered.config_map.iter().find_map(|(name, file)| {
         let text = std::str::from_utf8(&file.body).map_err(|_| "invalid UTF-8".to_owned());
-        text.and_then(|text| check(Format::of(name, &file.content_type), text)).err().map(|why| {
-            match &name[..] {
-                "" => why,
-                name => format!("{name}: {why}"),
-            }
-        })
+        text.and_then(|text| check(Format::of(name, &file.content_type), text)).err().map(
+            |reason| match &name[..] {
+                "" => reason,
+                name => format!("{name}: {reason}"),
+            },
+        )
     });
     match problem {
-        Some(why) => client.config_failed(hash, why),
+        Some(reason) => client.config_failed(hash, reason),
         None => {
             let is_empty = offered.config_map.is_empty();
             client.set_effective_config(if is_empty { config(CONFIG) } else { offered });
@@ -124,7 +125,7 @@ fn apply(client: &Client, hash: Bytes, offered: AgentConfigMap) {
     }
 }
 
-/// What a Collector with these components would refuse.
+/// Rejects what a Collector with `COMPONENTS` would reject.
 fn check(format: Format, text: &str) -> Result<(), String> {
     if format == Format::Other {
         return Ok(());
@@ -132,13 +133,15 @@ fn check(format: Format, text: &str) -> Result<(), String> {
     let document =
         document::read(format, text, 0, &mut Budget::default()).map_err(|error| error.to_string())?;
     let Some(root) = document.root else { return Ok(()) };
-    for (area, known) in COMPONENTS {
-        for entry in root.get(area).map(|node| node.entries()).unwrap_or_default() {
+    for (section, supported) in COMPONENTS {
+        for entry in root.get(section).map(|node| node.entries()).unwrap_or_default() {
             let id = entry.key.as_str();
             let kind = id.split('/').next().unwrap_or_default();
-            if !known.contains(&kind) {
-                let known = known.join(", ");
-                return Err(format!("{area}: unknown type {kind:?} for {id:?}; this agent supports {known}"));
+            if !supported.contains(&kind) {
+                let supported = supported.join(", ");
+                return Err(format!(
+                    "{section}: unknown type {kind:?} for {id:?}; this agent supports {supported}"
+                ));
             }
         }
     }
@@ -156,7 +159,7 @@ fn hostname() -> String {
     name.trim().to_owned()
 }
 
-/// Nanoseconds since 1970, as OpAMP counts.
+/// Nanoseconds since the Unix epoch, as OpAMP uses.
 pub(super) fn now_nanos() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
@@ -167,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_demo_agent_takes_its_own_configuration_and_says_what_is_wrong_with_another() {
+    fn accepts_its_own_configuration_and_explains_rejections() {
         let yaml = |text: &str| check(Format::Yaml, text);
         assert_eq!(yaml(CONFIG), Ok(()));
         assert_eq!(yaml(""), Ok(()));

@@ -1,4 +1,4 @@
-//! The demo agent's health: three parts that really look at this machine, so that what the console shows moves.
+//! The demo agent's health: three components based on live data from this machine, so that the console shows changes.
 
 use std::collections::BTreeMap;
 
@@ -6,38 +6,38 @@ use opamp_proto::wire::ComponentHealth;
 
 use super::agent::now_nanos;
 
-/// Below this share of free memory the part is not healthy.
+/// The memory component is unhealthy below this percentage of free memory.
 const LOW_MEMORY_PERCENT: u64 = 3;
 
-/// The health of the agent and of its parts now.
+/// The current health of the agent and its components.
 pub(super) fn health(started: u64) -> ComponentHealth {
-    let parts: BTreeMap<String, ComponentHealth> = [
-        ("input/load".to_owned(), part(started, load())),
-        ("input/memory".to_owned(), part(started, memory())),
-        ("output/demo".to_owned(), part(started, Ok("exports nothing".to_owned()))),
+    let components: BTreeMap<String, ComponentHealth> = [
+        ("input/load".to_owned(), component(started, load())),
+        ("input/memory".to_owned(), component(started, memory())),
+        ("output/demo".to_owned(), component(started, Ok("exports nothing".to_owned()))),
     ]
     .into_iter()
     // The inputs read /proc.
     .filter(|(name, _)| cfg!(target_os = "linux") || !name.starts_with("input/"))
     .collect();
-    let sick: Vec<&str> =
-        parts.iter().filter(|(_, part)| !part.healthy).map(|(name, _)| name.as_str()).collect();
-    let status = if sick.is_empty() {
+    let unhealthy: Vec<&str> =
+        components.iter().filter(|(_, part)| !part.healthy).map(|(name, _)| name.as_str()).collect();
+    let status = if unhealthy.is_empty() {
         "all components running".to_owned()
     } else {
-        format!("unhealthy: {}", sick.join(", "))
+        format!("unhealthy: {}", unhealthy.join(", "))
     };
     ComponentHealth {
-        component_health_map: parts.clone(),
-        ..part(started, if sick.is_empty() { Ok(status) } else { Err(status) })
+        component_health_map: components.clone(),
+        ..component(started, if unhealthy.is_empty() { Ok(status) } else { Err(status) })
     }
 }
 
-/// A part that runs with a status, or does not for a reason.
-fn part(started: u64, state: Result<String, String>) -> ComponentHealth {
+/// A healthy component with a status, or an unhealthy one with an error.
+fn component(started: u64, state: Result<String, String>) -> ComponentHealth {
     let (healthy, status, last_error) = match state {
         Ok(status) => (true, status, String::new()),
-        Err(why) => (false, "degraded".to_owned(), why),
+        Err(reason) => (false, "degraded".to_owned(), reason),
     };
     ComponentHealth {
         healthy,

@@ -1,5 +1,5 @@
-//! A way in with TLS for the host of `muster dev`: hosts speak with their control plane over TLS and nothing else, and this
-//! server has none. What comes in here goes on to it, on the same machine.
+//! A local TLS-terminating proxy for the `muster dev` host. Hosts connect to their control plane only over TLS, and the
+//! development server has none.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,18 +9,17 @@ use rustls::sign::SingleCertAndKey;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-/// The door, open.
-pub(super) struct Door {
+/// A listening TLS proxy.
+pub(super) struct TlsProxy {
     listener: TcpListener,
     acceptor: TlsAcceptor,
-    /// What a host checks it against: an authority that was made for this start.
-    pub(super) authority_pem: String,
-    /// `127.0.0.1:` and a port that the kernel chose.
+    /// The CA certificate that the host must trust, generated for this run.
+    pub(super) ca_pem: String,
+    /// `127.0.0.1` with an ephemeral port.
     pub(super) address: SocketAddr,
 }
 
-impl Door {
-    /// Opens it.
+impl TlsProxy {
     pub(super) async fn open() -> anyhow::Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?;
@@ -30,10 +29,10 @@ impl Door {
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        Ok(Self { listener, acceptor: TlsAcceptor::from(Arc::new(config)), authority_pem, address })
+        Ok(Self { listener, acceptor: TlsAcceptor::from(Arc::new(config)), ca_pem: authority_pem, address })
     }
 
-    /// Lets through to `server` what comes, until its task is ended.
+    /// Forwards connections to `server` until the task is aborted.
     pub(super) async fn serve(self, server: SocketAddr) {
         loop {
             let Ok((stream, _)) = self.listener.accept().await else {
@@ -42,7 +41,7 @@ impl Door {
             };
             let acceptor = self.acceptor.clone();
             tokio::spawn(async move {
-                if let Err(error) = pass(acceptor, stream, server).await {
+                if let Err(error) = forward(acceptor, stream, server).await {
                     tracing::debug!("host connection closed: {error}");
                 }
             });
@@ -50,9 +49,9 @@ impl Door {
     }
 }
 
-async fn pass(acceptor: TlsAcceptor, stream: TcpStream, server: SocketAddr) -> std::io::Result<()> {
-    let mut inside = TcpStream::connect(server).await?;
-    let mut outside = acceptor.accept(stream).await?;
-    tokio::io::copy_bidirectional(&mut outside, &mut inside).await?;
+async fn forward(acceptor: TlsAcceptor, stream: TcpStream, server: SocketAddr) -> std::io::Result<()> {
+    let mut upstream = TcpStream::connect(server).await?;
+    let mut downstream = acceptor.accept(stream).await?;
+    tokio::io::copy_bidirectional(&mut downstream, &mut upstream).await?;
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The demo host: this very machine, when it has a container engine and `muster dev` may change it. It is a host like any
-//! other, with folders of its own, so that nothing meets a real agent.
+//! The demo host: this machine, if it has a container engine and `muster dev` has the privileges to manage it. It is a
+//! regular host with its own directories, so that it cannot interfere with a real agent.
 
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
@@ -12,17 +12,17 @@ use host_agent::{Identity, JoinOptions};
 use host_proto::Secret;
 use host_proto::join::{CONNECT_PATH, TrustAnchor};
 
-use super::door::Door;
-use crate::command::agent::{socket_of, with_netd};
+use super::door::TlsProxy;
+use crate::command::agent::{engine_socket, with_netd};
 use crate::output;
 
-/// What the demo host would run with, or why there is none.
+/// The demo host's options, or the reason why there is no demo host.
 pub(super) fn options(data_dir: &Path) -> Result<Options, String> {
-    let usual = Options::default();
-    if Identity::read_joined(&usual.identity).is_ok() {
+    let defaults = Options::default();
+    if Identity::read_joined(&defaults.identity).is_ok() {
         return Err("this machine is already a host of another control plane".to_owned());
     }
-    let docker = socket_of(None).map_err(|failure| failure.to_string())?;
+    let docker = engine_socket(None).map_err(|failure| failure.to_string())?;
     if let Err(error) = UnixStream::connect(&docker) {
         return Err(format!("cannot reach a container engine at {} ({error})", docker.display()));
     }
@@ -35,11 +35,11 @@ pub(super) fn options(data_dir: &Path) -> Result<Options, String> {
         run_dir: run_dir(&data_dir),
         data_dir,
         docker,
-        ..usual
+        ..defaults
     }))
 }
 
-/// In memory, and another one for each data directory.
+/// An in-memory directory that is unique to the data directory.
 fn run_dir(data_dir: &Path) -> PathBuf {
     use std::hash::{DefaultHasher, Hash as _, Hasher as _};
     let mut hasher = DefaultHasher::new();
@@ -47,56 +47,57 @@ fn run_dir(data_dir: &Path) -> PathBuf {
     PathBuf::from(format!("/run/muster-dev-{:016x}", hasher.finish()))
 }
 
-/// Makes this machine a host, if it is none yet, and runs its agent until `stop` is ready.
+/// Joins this machine as a host if necessary, and runs its agent until `stop` resolves.
 pub(super) async fn run(
     options: Options,
     server: SocketAddr,
     client: Option<Client>,
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<()> {
-    let door = Door::open().await?;
-    let (address, authority) = (door.address, TrustAnchor::Ca { pem: door.authority_pem.clone() });
-    let passing = tokio::spawn(door.serve(server));
+    let proxy = TlsProxy::open().await?;
+    let (address, ca) = (proxy.address, TrustAnchor::Ca { pem: proxy.ca_pem.clone() });
+    let proxy_task = tokio::spawn(proxy.serve(server));
     if Identity::read_joined(&options.identity).is_err() {
         let client = client.ok_or_else(|| anyhow::anyhow!("the CLI is not logged in"))?;
-        let for_host = left_before(&client, &options).await?;
-        let made = client.create_join_token(&NewJoinToken { for_host, ..NewJoinToken::default() }).await?;
-        let wish = JoinOptions {
+        let for_host = previous_host(&client, &options).await?;
+        let created = client.create_join_token(&NewJoinToken { for_host, ..NewJoinToken::default() }).await?;
+        let join_options = JoinOptions {
             agent: options.clone(),
             server: format!("https://{address}"),
-            token: Secret::new(made.token),
-            trust: vec![authority.clone()],
+            token: Secret::new(created.token),
+            trust: vec![ca.clone()],
             name: None,
         };
-        host_agent::join(&wish).await?;
+        host_agent::join(&join_options).await?;
     }
-    // The door has another port and another certificate at each start.
+    // The proxy has a new port and certificate on every start.
     let (mut identity, joined) = Identity::read_joined(&options.identity)?;
     identity.joined = Some(host_agent::Joined {
         connect_url: format!("wss://{address}{CONNECT_PATH}"),
-        trust_anchors: vec![authority],
+        trust_anchors: vec![ca],
         ..joined
     });
     identity.write(&options.identity)?;
-    let ended = host_agent::run(options.clone(), stop).await;
-    passing.abort();
-    ended?;
-    // What was deployed goes on, with all that it needs; without it nothing of the demo is left running.
-    if !host_agent::rest(&options).await? {
-        let _ = output::line(&farewell(&options));
+    let result = host_agent::run(options.clone(), stop).await;
+    proxy_task.abort();
+    result?;
+    // Deployed containers keep running, with everything that they need. If there are none, nothing of the demo is left
+    // running.
+    if !host_agent::stop_net_if_idle(&options).await? {
+        let _ = output::line(&exit_message(&options));
     }
     Ok(())
 }
 
-/// The host that this machine was here before `muster agent leave`: it takes its own place again.
-async fn left_before(client: &Client, options: &Options) -> anyhow::Result<Option<String>> {
+/// This machine's host record from before `muster agent leave`, if any, so that it can rejoin as the same host.
+async fn previous_host(client: &Client, options: &Options) -> anyhow::Result<Option<String>> {
     let machine_id = options.read_machine_id()?;
-    let before = client.hosts().await?.items.into_iter().find(|host| host.machine_id == machine_id);
-    Ok(before.map(|host| host.name))
+    let previous = client.hosts().await?.items.into_iter().find(|host| host.machine_id == machine_id);
+    Ok(previous.map(|host| host.name))
 }
 
-/// What is said at the end when containers go on.
-fn farewell(options: &Options) -> String {
+/// The message printed on exit if containers keep running.
+fn exit_message(options: &Options) -> String {
     let Options { identity, data_dir, run_dir, .. } = options;
     format!(
         "Deployed containers keep running and reappear in the next muster dev; remove them with muster \

@@ -1,5 +1,5 @@
-//! A back-up beside a server with a thousand open WebSockets, all of which report: nobody is cut off or refused, and the
-//! back-up is whole.
+//! A backup under load from a thousand reporting WebSockets: no agent is disconnected or refused, and the backup is
+//! complete.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,47 +11,47 @@ use testkit::Operator;
 use testkit::obedient::uid;
 use testkit::raw::Connection;
 
-use crate::process::{Place, text};
+use crate::process::{Sandbox, text};
 
 const AGENTS: u32 = 1000;
 const TASKS: u32 = 4;
 
-/// An agent that says each time something else about its health.
+/// An agent that reports a different health status every time.
 struct Agent {
     connection: Connection,
     number: u32,
-    said: u64,
+    sequence_num: u64,
 }
 
 impl Agent {
     async fn connect(server: SocketAddr, token: &str, number: u32) -> Self {
         let authorization = format!("Bearer {token}");
         let connection = Connection::websocket(server, &[("authorization", &authorization)]).await;
-        Self { connection, number, said: 0 }
+        Self { connection, number, sequence_num: 0 }
     }
 
     async fn report(&mut self) {
         let report = AgentToServer {
             instance_uid: uid(self.number).to_bytes(),
-            sequence_num: self.said,
-            agent_description: (self.said == 0).then(Default::default),
+            sequence_num: self.sequence_num,
+            agent_description: (self.sequence_num == 0).then(Default::default),
             // ReportsStatus and ReportsHealth.
             capabilities: 0x801,
             health: Some(ComponentHealth {
                 healthy: true,
-                status: format!("round {}", self.said),
+                status: format!("round {}", self.sequence_num),
                 ..ComponentHealth::default()
             }),
             ..AgentToServer::default()
         };
-        self.said += 1;
-        let answer = self.connection.ask(&report).await;
-        assert_eq!(answer.error_response, None, "agent {} in round {}", self.number, self.said);
+        self.sequence_num += 1;
+        let reply = self.connection.round_trip(&report).await;
+        assert_eq!(reply.error_response, None, "agent {} in round {}", self.number, self.sequence_num);
     }
 }
 
-/// Agents `from..to`, each of which reports in turn until `done`; how often each did.
-async fn reporting(
+/// Connects the agents in `numbers` and has them report in turn until `done`. Returns the number of rounds.
+async fn report_until_done(
     server: SocketAddr,
     token: String,
     numbers: std::ops::Range<u32>,
@@ -75,9 +75,9 @@ async fn reporting(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_back_up_is_whole_and_cuts_nobody_off_while_a_thousand_connections_report() {
-    let place = Place::new();
-    let server = place.quiet_server(&["127.0.0.1:0", "127.0.0.1:0"]);
+async fn backup_is_complete_and_disconnects_no_agent_under_load() {
+    let sandbox = Sandbox::new();
+    let server = sandbox.quiet_server(&["127.0.0.1:0", "127.0.0.1:0"]);
     let token = server.ready.enrolment_token.clone().unwrap();
     let password = server.ready.admin_password.clone().unwrap();
     let operator = Operator::log_in(server.console(), "admin", &password).await;
@@ -87,27 +87,35 @@ async fn a_back_up_is_whole_and_cuts_nobody_off_while_a_thousand_connections_rep
     let tasks: Vec<_> = (0..TASKS)
         .map(|task| {
             let numbers = task * share..(task + 1) * share;
-            tokio::spawn(reporting(server.opamp(), token.clone(), numbers, (ready.clone(), done.clone())))
+            tokio::spawn(report_until_done(
+                server.opamp(),
+                token.clone(),
+                numbers,
+                (ready.clone(), done.clone()),
+            ))
         })
         .collect();
     ready.wait().await;
-    operator.when("every agent", "/overview", |seen| seen["agents"]["connected"] == AGENTS).await;
-    let (place, made) = tokio::task::spawn_blocking(move || {
-        let made = place.run(&["backup", "--data-dir", "data", "--to", "b.tar.gz"]);
-        (place, made)
+    operator
+        .poll_until("every agent", "/overview", |overview| overview["agents"]["connected"] == AGENTS)
+        .await;
+    let (sandbox, output) = tokio::task::spawn_blocking(move || {
+        let output = sandbox.run(&["backup", "--data-dir", "data", "--to", "b.tar.gz"]);
+        (sandbox, output)
     })
     .await
     .unwrap();
-    assert!(made.status.success(), "{}", text(&made.stderr));
-    assert!(text(&made.stdout).contains("1000 agents"), "{}", text(&made.stdout));
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    assert!(text(&output.stdout).contains("1000 agents"), "{}", text(&output.stdout));
     done.store(true, Ordering::Relaxed);
     for task in tasks {
         assert!(task.await.unwrap() >= 2);
     }
-    let seen = operator.done("GET", "/overview", Value::Null).await;
-    assert_eq!(seen["agents"]["total"], AGENTS);
+    let overview = operator.call_ok("GET", "/overview", Value::Null).await;
+    assert_eq!(overview["agents"]["total"], AGENTS);
     server.stop();
-    let restored = place.run(&["restore", "b.tar.gz", "--data-dir", "new", "--key-file", "data/master.key"]);
+    let restored =
+        sandbox.run(&["restore", "b.tar.gz", "--data-dir", "new", "--key-file", "data/master.key"]);
     assert!(restored.status.success(), "{}", text(&restored.stderr));
     assert!(text(&restored.stdout).contains("1000 agents"), "{}", text(&restored.stdout));
 }

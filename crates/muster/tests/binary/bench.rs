@@ -1,22 +1,23 @@
-//! Benchmarks run to their end, and leave nothing behind when they are killed.
+//! Benchmarks run to completion, and leave no processes behind when they are killed.
 
 use std::process::Stdio;
 
-use crate::process::{Place, found};
+use crate::process::{Sandbox, wait_until_some};
 
 #[test]
-fn what_a_benchmark_started_ends_with_it_were_it_killed() {
-    let place = Place::new();
-    let mut bench = place.command(&["bench", "load", "idle", "--agents", "1", "--seconds", "3600"]);
+fn killing_a_benchmark_stops_its_server() {
+    let sandbox = Sandbox::new();
+    let mut bench = sandbox.command(&["bench", "load", "idle", "--agents", "1", "--seconds", "3600"]);
     let mut bench = bench.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let pid = bench.id();
-    let server = found(|| "no server".to_owned(), || children_of(pid).find(|child| is_server(*child)));
+    let server =
+        wait_until_some(|| "no server".to_owned(), || children_of(pid).find(|child| is_server(*child)));
     bench.kill().unwrap();
     bench.wait().unwrap();
-    found(|| format!("the server {server} is still there"), || (!lives(server)).then_some(()));
+    wait_until_some(|| format!("the server {server} is still there"), || (!is_alive(server)).then_some(()));
 }
 
-/// State and parent of a process; nothing when there is none.
+/// State and parent PID of a process; `None` if it does not exist.
 fn stat(pid: u32) -> Option<(String, u32)> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut rest = text.rsplit_once(')')?.1.split_whitespace().map(str::to_owned);
@@ -26,7 +27,7 @@ fn stat(pid: u32) -> Option<(String, u32)> {
 fn children_of(parent: u32) -> impl Iterator<Item = u32> {
     let entries = std::fs::read_dir("/proc").unwrap().filter_map(Result::ok);
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter(move |pid| stat(*pid).is_some_and(|(_, its)| its == parent))
+    pids.filter(move |pid| stat(*pid).is_some_and(|(_, ppid)| ppid == parent))
 }
 
 fn is_server(pid: u32) -> bool {
@@ -34,19 +35,19 @@ fn is_server(pid: u32) -> bool {
     line.split(|byte| *byte == 0).nth(1) == Some(&b"server"[..])
 }
 
-/// One that has ended and that nobody has waited for does not live any more.
-fn lives(pid: u32) -> bool {
+/// Whether a process exists and is not a zombie.
+fn is_alive(pid: u32) -> bool {
     stat(pid).is_some_and(|(state, _)| state != "Z")
 }
 
 mod full {
-    use super::Place;
+    use super::Sandbox;
 
     /// The benchmark fails unless each host has received all others as peers.
     #[test]
     fn the_host_benchmark_forms_a_mesh() {
         let args = ["bench", "hosts", "--mesh", "--hosts", "3", "--projects", "2", "--seconds", "1"];
-        let output = Place::new().command(&args).output().unwrap();
+        let output = Sandbox::new().command(&args).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let table = String::from_utf8_lossy(&output.stdout);
         assert!(table.contains("3 hosts in a mesh") && table.contains("for 2 deployments"), "{table}");

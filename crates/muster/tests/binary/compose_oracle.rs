@@ -39,12 +39,12 @@ fn config(directory: &Path, args: &[&str], env: &[(&str, &str)]) -> Result<Value
     serde_json::from_str(&text).map_err(|_| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-fn theirs(files: &Files) -> Result<Value, String> {
+fn load_with_docker_compose(files: &Files) -> Result<Value, String> {
     let names = LOADED.into_iter().filter(|name| files.contains_key(*name));
     config(directory(files).path(), &names.flat_map(|name| ["-f", name]).collect::<Vec<_>>(), &SHELL)
 }
 
-fn ours(files: &Files) -> Result<Project, Vec<Problem>> {
+fn load_with_muster(files: &Files) -> Result<Project, Vec<Problem>> {
     let loaded: Vec<_> =
         LOADED.iter().filter_map(|name| Some(SourceFile { name, text: files.get(*name)? })).collect();
     let env = Files::from(SHELL.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -95,13 +95,14 @@ fn assert_same_values(spec: &ServiceSpec, canonical: &Value, context: &str) {
 }
 
 #[test]
-fn generated_projects_mean_what_they_mean_to_docker_compose() {
+fn generated_projects_load_as_in_docker_compose() {
     for seed in 0..std::env::var("COMPOSE_SEEDS").map_or(30, |count| count.parse().unwrap()) {
         let files = generate::project(seed);
         let listing: String = files.iter().flat_map(|(path, text)| ["==> ", path, "\n", text]).collect();
         let context = format!("seed {seed}\n{listing}");
-        let mut canonical = theirs(&files).unwrap_or_else(|error| panic!("{error}{context}"));
-        let project = ours(&files).unwrap_or_else(|problems| panic!("{problems:?}\n{context}"));
+        let mut canonical =
+            load_with_docker_compose(&files).unwrap_or_else(|error| panic!("{error}{context}"));
+        let project = load_with_muster(&files).unwrap_or_else(|problems| panic!("{problems:?}\n{context}"));
         assert_eq!(project.name, canonical["name"], "{context}");
         // Compose adds the names that it would use on the engine, and still lists the label files that it has read.
         for (section, key) in [("networks", "name"), ("volumes", "name"), ("services", "label_file")] {
@@ -110,8 +111,8 @@ fn generated_projects_mean_what_they_mean_to_docker_compose() {
             }
         }
         // The canonical form has no variables, merges or short syntax left, and must load as the same services.
-        let expected =
-            ours(&single(canonical.to_string())).unwrap_or_else(|problems| panic!("{problems:?}\n{context}"));
+        let expected = load_with_muster(&single(canonical.to_string()))
+            .unwrap_or_else(|problems| panic!("{problems:?}\n{context}"));
         assert_eq!(project.services.len(), expected.services.len(), "{context}");
         for (service, expected) in project.services.iter().zip(&expected.services) {
             let context = format!("{}, {context}", service.name);
@@ -128,7 +129,7 @@ fn a_scalar_is_kept_as_typed_and_warned_about_exactly_when_docker_compose_rewrit
     let entries: Vec<_> =
         scalars.split(' ').enumerate().map(|(index, text)| format!("V{index}: {text}")).collect();
     let files = service(&format!("environment: {{{}}}", entries.join(", ")));
-    let (project, canonical) = (ours(&files).unwrap(), theirs(&files).unwrap());
+    let (project, canonical) = (load_with_muster(&files).unwrap(), load_with_docker_compose(&files).unwrap());
     for (index, text) in scalars.split(' ').enumerate() {
         let name = format!("V{index}");
         assert_eq!(project.services[0].spec.container.env[&name], text);
@@ -138,7 +139,7 @@ fn a_scalar_is_kept_as_typed_and_warned_about_exactly_when_docker_compose_rewrit
 }
 
 #[test]
-fn what_docker_compose_rejects_gets_one_error_with_file_and_line() {
+fn files_that_docker_compose_rejects_get_one_error_with_file_and_line() {
     for line in [
         "command: [a, b",
         "command: 'a",
@@ -166,8 +167,8 @@ fn what_docker_compose_rejects_gets_one_error_with_file_and_line() {
         "imgae: a",
     ] {
         let files = service(line);
-        assert!(theirs(&files).is_err(), "{line}");
-        let mut problems = ours(&files).expect_err(line);
+        assert!(load_with_docker_compose(&files).is_err(), "{line}");
+        let mut problems = load_with_muster(&files).expect_err(line);
         problems.retain(|problem| problem.severity == compose::Severity::Error);
         assert!(
             matches!(&problems[..], [one] if one.file == LOADED[0] && one.line >= 4),

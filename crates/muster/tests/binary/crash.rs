@@ -11,7 +11,7 @@ use opamp_proto::wire::{AgentToServer, ComponentHealth};
 use testkit::raw::Connection;
 use testkit::{until, until_async};
 
-use crate::process::{Place, Server};
+use crate::process::{Sandbox, Server};
 
 const AGENTS: u8 = 40;
 
@@ -46,7 +46,7 @@ fn report(number: u8, sequence_num: u64, full: bool) -> AgentToServer {
     }
 }
 
-/// An agent that reports without pause until its server is gone. The number of its next message.
+/// Reports continuously until the server dies. Returns the next sequence number.
 async fn busy_agent(server: std::net::SocketAddr, bearer: String, number: u8) -> u64 {
     let mut socket = Connection::websocket(server, &[("authorization", &bearer)]).await;
     let mut next = 0;
@@ -57,8 +57,8 @@ async fn busy_agent(server: std::net::SocketAddr, bearer: String, number: u8) ->
             return next;
         }
         next += 1;
-        let mut answer = [0; 512];
-        match tokio::io::AsyncReadExt::read(&mut socket.stream, &mut answer).await {
+        let mut reply = [0; 512];
+        match tokio::io::AsyncReadExt::read(&mut socket.stream, &mut reply).await {
             Ok(0) | Err(_) => return next,
             Ok(_) => {}
         }
@@ -68,8 +68,8 @@ async fn busy_agent(server: std::net::SocketAddr, bearer: String, number: u8) ->
 #[test]
 fn a_killed_server_loses_no_operator_write_and_asks_each_agent_for_at_most_one_full_report() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let place = Place::new();
-    let server = place.server(&["--insecure-http"]);
+    let sandbox = Sandbox::new();
+    let server = sandbox.server(&["--insecure-http"]);
     let password = server.ready.admin_password.clone().unwrap();
     let bearer = format!("Bearer {}", server.ready.enrolment_token.clone().unwrap());
     let opamp = server.opamp();
@@ -87,7 +87,7 @@ fn a_killed_server_loses_no_operator_write_and_asks_each_agent_for_at_most_one_f
     assert!(written.len() >= 10, "{written:?}");
     let next: Vec<u64> = agents.into_iter().map(|agent| runtime.block_on(agent).unwrap()).collect();
 
-    let server = place.server(&["--insecure-http"]);
+    let server = sandbox.server(&["--insecure-http"]);
     runtime.block_on(async {
         let client = log_in(&server, &password).await;
         let tokens = client.tokens().await.unwrap().items;
@@ -98,7 +98,7 @@ fn a_killed_server_loses_no_operator_write_and_asks_each_agent_for_at_most_one_f
             "lost operator writes"
         );
         for (number, next) in (1..=AGENTS).zip(next) {
-            comes_back(&server, &bearer, number, next).await;
+            assert_reconnects(&server, &bearer, number, next).await;
         }
         let page = client.agents(&Default::default()).await.unwrap();
         assert_eq!(page.total, u64::from(AGENTS));
@@ -107,7 +107,7 @@ fn a_killed_server_loses_no_operator_write_and_asks_each_agent_for_at_most_one_f
     server.stop();
 }
 
-/// Makes tokens until the server is killed in the middle of it; the labels of those that were answered.
+/// Creates tokens and kills the server partway through. Returns the labels of the acknowledged ones.
 async fn write_until_killed(client: Client, server: Server) -> BTreeSet<String> {
     let stop = Arc::new(AtomicBool::new(false));
     let writer = {
@@ -134,15 +134,15 @@ async fn write_until_killed(client: Client, server: Server) -> BTreeSet<String> 
     writer.await.unwrap()
 }
 
-/// The agent goes on with a compressed report, as it would after any lost connection; it is asked for its full state
-/// at most once, and not again after it gave it.
-async fn comes_back(server: &Server, bearer: &str, number: u8, next: u64) {
+/// Reconnects an agent with a compressed report, as after any lost connection. It must be asked for its full state
+/// once, and not again after sending it.
+async fn assert_reconnects(server: &Server, bearer: &str, number: u8, next: u64) {
     let mut socket = Connection::websocket(server.opamp(), &[("authorization", bearer)]).await;
-    let answer = socket.ask(&report(number, next, false)).await;
-    assert!(answer.error_response.is_none(), "{answer:?}");
-    assert_eq!(answer.flags & 1, 1, "a new server does not know the description");
-    let answer = socket.ask(&report(number, next + 1, true)).await;
-    assert_eq!(answer.flags & 1, 0);
-    let answer = socket.ask(&report(number, next + 2, false)).await;
-    assert_eq!(answer.flags & 1, 0);
+    let reply = socket.round_trip(&report(number, next, false)).await;
+    assert!(reply.error_response.is_none(), "{reply:?}");
+    assert_eq!(reply.flags & 1, 1, "a new server does not know the description");
+    let reply = socket.round_trip(&report(number, next + 1, true)).await;
+    assert_eq!(reply.flags & 1, 0);
+    let reply = socket.round_trip(&report(number, next + 2, false)).await;
+    assert_eq!(reply.flags & 1, 0);
 }

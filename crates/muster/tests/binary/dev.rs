@@ -1,19 +1,19 @@
-//! `muster dev`: a newcomer sees a live agent at once.
+//! `muster dev`: a live demo agent and a logged-in CLI from one command.
 
 use serde_json::Value as Json;
 
-use crate::configs::{FIRST, good, json, write};
-use crate::process::{Place, Server, found};
+use crate::configs::{FIRST, json, run_ok, write};
+use crate::process::{Sandbox, Server, wait_until_some};
 
-fn start(place: &Place) -> Server {
-    place.start(place.command(&["dev", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"]))
+fn start(sandbox: &Sandbox) -> Server {
+    sandbox.start(sandbox.command(&["dev", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"]))
 }
 
-/// The demo agent once it is connected, as the command line shows it.
-fn demo_agent(place: &Place) -> Json {
-    let list = || place.run(&["agents", "list", "-o", "json", "--state", "connected"]);
-    let told = || format!("{:?}", list());
-    found(told, || {
+/// Waits for the demo agent to connect and returns it as the CLI lists it.
+fn demo_agent(sandbox: &Sandbox) -> Json {
+    let list = || sandbox.run(&["agents", "list", "-o", "json", "--state", "connected"]);
+    let diagnostics = || format!("{:?}", list());
+    wait_until_some(diagnostics, || {
         let page: Json = serde_json::from_slice(&list().stdout).ok()?;
         Some(page["items"][0].clone()).filter(|agent| agent["healthy"] == true)
     })
@@ -21,12 +21,12 @@ fn demo_agent(place: &Place) -> Json {
 
 #[test]
 fn dev_shows_a_live_agent_and_the_command_line_is_logged_in() {
-    let place = Place::new();
-    let server = start(&place);
-    let agent = demo_agent(&place);
+    let sandbox = Sandbox::new();
+    let server = start(&sandbox);
+    let agent = demo_agent(&sandbox);
     assert_eq!((&agent["name"], &agent["transport"]), (&"demo-agent".into(), &"websocket".into()));
     let uid = agent["instance_uid"].as_str().unwrap().to_owned();
-    let shown = place.run(&["agents", "show", "demo-agent", "-o", "json"]);
+    let shown = sandbox.run(&["agents", "show", "demo-agent", "-o", "json"]);
     let shown: Json = serde_json::from_slice(&shown.stdout).unwrap();
     assert_eq!(shown["instance_uid"], uid.as_str(), "the only one of that name");
     assert_eq!(shown["health"]["components"].as_object().unwrap().len(), 3);
@@ -40,8 +40,8 @@ fn dev_shows_a_live_agent_and_the_command_line_is_logged_in() {
     assert!(out.contains(&password) && out.contains("muster agents list"), "{out}");
     assert!(out.contains("host      none: disabled by --no-demo-host"), "{out}");
 
-    let server = start(&place);
-    let again = demo_agent(&place);
+    let server = start(&sandbox);
+    let again = demo_agent(&sandbox);
     assert_eq!(again["instance_uid"], uid.as_str(), "the demo agent kept its identity");
     let (_, out) = server.stop();
     assert!(
@@ -51,34 +51,34 @@ fn dev_shows_a_live_agent_and_the_command_line_is_logged_in() {
 }
 
 #[test]
-fn dev_takes_another_port_when_its_own_is_taken_and_says_so() {
-    let place = Place::new();
+fn dev_falls_back_to_another_port_and_reports_it() {
+    let sandbox = Sandbox::new();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
     let args = ["dev", "--no-demo-agent", "--opamp-listen", "127.0.0.1:0", "--listen", &address.to_string()];
-    let server = place.start(place.command(&args));
+    let server = sandbox.start(sandbox.command(&args));
     assert_ne!(server.ready.console, format!("http://{address}"));
     let (_, out) = server.stop();
     assert!(out.contains(&format!("--listen: port {} is in use", address.port())), "{out}");
 }
 
 #[test]
-fn the_demo_agent_runs_what_it_was_given_again_after_a_restart() {
-    let place = Place::new();
-    let server = start(&place);
-    demo_agent(&place);
-    write(&place, "otel.yaml", FIRST);
-    good(&place, &["configs", "apply", "-f", "otel.yaml"]);
+fn demo_agent_reapplies_its_configuration_after_a_restart() {
+    let sandbox = Sandbox::new();
+    let server = start(&sandbox);
+    demo_agent(&sandbox);
+    write(&sandbox, "otel.yaml", FIRST);
+    run_ok(&sandbox, &["configs", "apply", "-f", "otel.yaml"]);
     let create =
         ["assignments", "create", "otel", "-l", "service.name=demo-agent", "--soak=0s", "--yes", "--wait"];
-    assert_eq!(json(&place, &create)["progress"]["applied"], 1);
+    assert_eq!(json(&sandbox, &create)["progress"]["applied"], 1);
     server.stop();
 
-    let server = start(&place);
-    let uid = demo_agent(&place)["instance_uid"].as_str().unwrap().to_owned();
-    let shown = || json(&place, &["agents", "show", &uid]);
-    let told = || shown().to_string();
-    let agent = found(told, || {
+    let server = start(&sandbox);
+    let uid = demo_agent(&sandbox)["instance_uid"].as_str().unwrap().to_owned();
+    let shown = || json(&sandbox, &["agents", "show", &uid]);
+    let diagnostics = || shown().to_string();
+    let agent = wait_until_some(diagnostics, || {
         let agent = shown();
         let files = agent["effective_config"]["files"].to_string();
         (files.contains("debug") && agent["config"]["state"] == "in sync").then_some(agent)

@@ -1,10 +1,10 @@
-//! Wrong flags: each is named, nothing is made, the exit code says "wrong usage".
+//! Invalid flags and startup errors: the message names the flag, nothing is created, and the exit code is correct.
 
-use crate::process::{Place, exists, text};
+use crate::process::{Sandbox, exists, text};
 
 #[test]
-fn a_wrong_flag_is_named_and_nothing_is_made() {
-    let place = Place::new();
+fn invalid_flag_is_named_and_nothing_is_created() {
+    let sandbox = Sandbox::new();
     let cases: [(&[&str], &str); 9] = [
         (&["--listen", "nowhere"], "--listen: "),
         (&["--opamp-listen", "1.2.3.4"], "--opamp-listen: "),
@@ -17,24 +17,24 @@ fn a_wrong_flag_is_named_and_nothing_is_made() {
         (&["--agent-expiry", "soon"], "--agent-expiry: "),
     ];
     for (flags, start) in cases {
-        let output = place.run(&[&["server", "--data-dir", "data"], flags].concat());
+        let output = sandbox.run(&[&["server", "--data-dir", "data"], flags].concat());
         let err = text(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{flags:?}: {err}");
         assert!(err.starts_with(&format!("muster: {start}")), "{flags:?}: {err}");
         assert!(err.lines().count() <= 2, "{err}");
     }
-    let unknown = place.run(&["server", "--colour"]);
+    let unknown = sandbox.run(&["server", "--colour"]);
     assert_eq!(unknown.status.code(), Some(2));
-    let env = place.command(&["server"]).env("MUSTER_MAX_MESSAGE", "lots").output().unwrap();
+    let env = sandbox.command(&["server"]).env("MUSTER_MAX_MESSAGE", "lots").output().unwrap();
     assert!(text(&env.stderr).starts_with("muster: --max-message: "));
-    assert!(!exists(&place.path("data")) && !exists(&place.path("muster-data")));
+    assert!(!exists(&sandbox.path("data")) && !exists(&sandbox.path("muster-data")));
 }
 
 #[test]
-fn a_damaged_database_is_named_and_what_to_do_is_said() {
-    let place = Place::new();
-    place.server(&["--insecure-http"]).stop();
-    let path = place.path("data/muster.db");
+fn corrupt_database_is_reported_with_a_hint() {
+    let sandbox = Sandbox::new();
+    sandbox.server(&["--insecure-http"]).stop();
+    let path = sandbox.path("data/muster.db");
     let script = "import sqlite3, sys; db = sqlite3.connect(sys.argv[1]); \
                   db.execute('PRAGMA wal_checkpoint(TRUNCATE)'); db.close()";
     let python = std::process::Command::new("python3").args(["-c", script]).arg(&path).status().unwrap();
@@ -43,7 +43,7 @@ fn a_damaged_database_is_named_and_what_to_do_is_said() {
     bytes[100..].fill(0xa5);
     std::fs::write(&path, bytes).unwrap();
     let listen = ["--listen", "127.0.0.1:0", "--opamp-listen", "127.0.0.1:0"];
-    let output = place.run(&[&["server", "--data-dir", "data", "--insecure-http"], &listen[..]].concat());
+    let output = sandbox.run(&[&["server", "--data-dir", "data", "--insecure-http"], &listen[..]].concat());
     assert_eq!(output.status.code(), Some(1));
     let err = text(&output.stderr);
     assert!(err.contains("data/muster.db") && err.contains("restore a backup"), "{err}");
@@ -51,11 +51,11 @@ fn a_damaged_database_is_named_and_what_to_do_is_said() {
 
 #[test]
 fn a_certificate_that_cannot_be_used_names_its_flag() {
-    let place = Place::new();
-    std::fs::write(place.path("cert.pem"), "junk").unwrap();
+    let sandbox = Sandbox::new();
+    std::fs::write(sandbox.path("cert.pem"), "junk").unwrap();
     let listen = ["--listen", "127.0.0.1:0", "--opamp-listen", "127.0.0.1:0"];
     let files = ["--tls-cert", "cert.pem", "--tls-key", "none.pem"];
-    let output = place.run(&[&["server", "--data-dir", "data"], &listen[..], &files[..]].concat());
+    let output = sandbox.run(&[&["server", "--data-dir", "data"], &listen[..], &files[..]].concat());
     assert_eq!(output.status.code(), Some(2));
     assert!(
         text(&output.stderr).starts_with("muster: --tls-cert: no PEM certificate chain in cert.pem"),
@@ -66,11 +66,11 @@ fn a_certificate_that_cannot_be_used_names_its_flag() {
 
 #[test]
 fn a_port_that_is_taken_names_the_flag_and_a_second_server_on_the_same_data_is_refused() {
-    let place = Place::new();
-    let server = place.server(&["--insecure-http"]);
+    let sandbox = Sandbox::new();
+    let server = sandbox.server(&["--insecure-http"]);
     let taken = server.opamp().to_string();
     let fixed = ["server", "--data-dir", "other", "--insecure-http", "--listen", "127.0.0.1:0"];
-    let output = place.run(&[&fixed[..], &["--opamp-listen", &taken]].concat());
+    let output = sandbox.run(&[&fixed[..], &["--opamp-listen", &taken]].concat());
     assert_eq!(output.status.code(), Some(1));
     let err = text(&output.stderr);
     assert!(
@@ -78,12 +78,12 @@ fn a_port_that_is_taken_names_the_flag_and_a_second_server_on_the_same_data_is_r
         "{err}"
     );
     let fixed = ["server", "--data-dir", "data", "--insecure-http", "--listen", "127.0.0.1:0"];
-    let output = place.run(&[&fixed[..], &["--opamp-listen", "127.0.0.1:0"]].concat());
+    let output = sandbox.run(&[&fixed[..], &["--opamp-listen", "127.0.0.1:0"]].concat());
     assert_eq!(output.status.code(), Some(1));
     let err = text(&output.stderr);
     assert!(err.contains("--data-dir: another muster server is running on data"), "{err}");
-    // Mostly it is the same port as well.
-    let output = place.run(&[&fixed[..], &["--opamp-listen", &taken]].concat());
+    // Usually the port is the same too.
+    let output = sandbox.run(&[&fixed[..], &["--opamp-listen", &taken]].concat());
     let err = text(&output.stderr);
     assert!(err.contains("another muster server is running on data and uses the port"), "{err}");
     server.stop();
@@ -91,9 +91,9 @@ fn a_port_that_is_taken_names_the_flag_and_a_second_server_on_the_same_data_is_r
 
 #[test]
 fn a_database_of_a_newer_version_is_refused_and_left_alone() {
-    let place = Place::new();
-    place.server(&["--insecure-http"]).stop();
-    let path = place.path("data/muster.db");
+    let sandbox = Sandbox::new();
+    sandbox.server(&["--insecure-http"]).stop();
+    let path = sandbox.path("data/muster.db");
     let script = "import sqlite3, sys; db = sqlite3.connect(sys.argv[1]); \
                   db.execute('UPDATE migration SET version = 9999 WHERE version = (SELECT max(version) FROM \
                   migration)'); db.commit(); db.close()";
@@ -101,7 +101,7 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     assert!(python.success());
     let bytes = std::fs::read(&path).unwrap();
     let fixed = ["server", "--data-dir", "data", "--insecure-http", "--listen", "127.0.0.1:0"];
-    let output = place.run(&[&fixed[..], &["--opamp-listen", "127.0.0.1:0"]].concat());
+    let output = sandbox.run(&[&fixed[..], &["--opamp-listen", "127.0.0.1:0"]].concat());
     assert_eq!(output.status.code(), Some(1));
     let err = text(&output.stderr);
     assert!(err.contains("schema 9999") && err.contains("newer"), "{err}");
@@ -110,11 +110,11 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
 
 #[test]
 fn a_missing_key_file_is_a_clear_error() {
-    let place = Place::new();
-    place.server(&[]).stop();
-    std::fs::remove_file(place.path("data/master.key")).unwrap();
+    let sandbox = Sandbox::new();
+    sandbox.server(&[]).stop();
+    std::fs::remove_file(sandbox.path("data/master.key")).unwrap();
     let listen = ["--listen", "127.0.0.1:0", "--opamp-listen", "127.0.0.1:0"];
-    let output = place.run(&[&["server", "--data-dir", "data"], &listen[..]].concat());
+    let output = sandbox.run(&[&["server", "--data-dir", "data"], &listen[..]].concat());
     assert_eq!(output.status.code(), Some(1));
     let err = text(&output.stderr);
     assert!(err.contains("master.key is missing") && err.contains("--key-file"), "{err}");

@@ -1,4 +1,4 @@
-//! The `muster` binary as its users meet it: started as a process, talked to over its ports, killed.
+//! End-to-end tests of the `muster` binary: started as a process, called over its ports, and killed.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,4 @@
-//! Starting the binary, waiting until it is ready, stopping it, and reading what it said.
+//! Starts the binary, waits until it is ready, stops it, and reads its output.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
@@ -7,22 +7,22 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 use tempfile::TempDir;
 
-/// How long anything that must happen may take on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for any wait, generous enough for a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Looks until there is something to be found, and gives it; `else_told` is said when it never is.
-pub(crate) fn found<T>(else_told: impl Fn() -> String, mut look: impl FnMut() -> Option<T>) -> T {
-    let until = Instant::now() + PATIENCE;
+/// Polls until `poll` returns `Some`. Panics with `diagnostics` on timeout.
+pub(crate) fn wait_until_some<T>(diagnostics: impl Fn() -> String, mut poll: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        if let Some(found) = look() {
-            return found;
+        if let Some(value) = poll() {
+            return value;
         }
-        assert!(Instant::now() < until, "waited {PATIENCE:?} in vain: {}", else_told());
+        assert!(Instant::now() < deadline, "waited {TIMEOUT:?} in vain: {}", diagnostics());
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
-/// What `--ready-file` holds.
+/// Contents of `--ready-file`.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Ready {
     pub(crate) opamp: String,
@@ -33,8 +33,8 @@ pub(crate) struct Ready {
     pub(crate) pid: u32,
 }
 
-/// A directory of the test's own: data, configuration, output.
-pub(crate) struct Place {
+/// A per-test directory for data, configuration and output.
+pub(crate) struct Sandbox {
     pub(crate) dir: TempDir,
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Server {
     copier: Option<std::thread::JoinHandle<()>>,
 }
 
-impl Place {
+impl Sandbox {
     pub(crate) fn new() -> Self {
         Self { dir: tempfile::tempdir().unwrap() }
     }
@@ -56,18 +56,18 @@ impl Place {
         self.dir.path().join(name)
     }
 
-    /// The command with an environment of its own.
+    /// The binary with an isolated environment.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_muster"));
         command.args(args);
-        self.at_home(&mut command);
+        self.isolate(&mut command);
         command
     }
 
-    /// Gives a command this directory as its home and nothing else of the environment.
-    pub(crate) fn at_home<'a>(&self, command: &'a mut Command) -> &'a mut Command {
+    /// Clears a command's environment and makes this directory its home and working directory.
+    pub(crate) fn isolate<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         command.env_clear().current_dir(self.dir.path());
-        // The machine that runs the tests is nobody's host.
+        // Never join the test machine as a host.
         command.env("MUSTER_NO_DEMO_HOST", "true");
         command.env("HOME", self.dir.path()).env("PATH", std::env::var_os("PATH").unwrap_or_default());
         command.stdin(Stdio::null())
@@ -81,22 +81,23 @@ impl Place {
         self.command(&args).stdin(std::fs::File::open(file).unwrap()).output().unwrap()
     }
 
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     pub(crate) fn run(&self, args: &[&str]) -> Output {
-        // A server that starts although it must not would wait for ever.
+        // Use a timeout, because a server that wrongly starts would run forever.
         let mut command = Command::new("timeout");
         command.args(["--kill-after=1", "60", env!("CARGO_BIN_EXE_muster")]).args(args);
-        self.at_home(&mut command).output().unwrap()
+        self.isolate(&mut command).output().unwrap()
     }
 
-    /// A server in `data` on ports that the kernel chooses, without TLS unless `args` say otherwise.
+    /// Starts a server in `data` on ephemeral ports, with additional `args`.
     pub(crate) fn server(&self, args: &[&str]) -> Server {
         let fixed =
             ["server", "--data-dir", "data", "--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
         self.start(self.command(&[&fixed[..], args].concat()))
     }
 
-    /// The same at these addresses (OpAMP, console), with a log of warnings only: for many agents.
+    /// Starts a server without TLS at these addresses (OpAMP, console) that logs only warnings, for tests with many
+    /// agents.
     pub(crate) fn quiet_server(&self, addresses: &[&str; 2]) -> Server {
         let [opamp, console] = addresses;
         let args =
@@ -104,7 +105,7 @@ impl Place {
         self.start_with(self.command(&args), "warn")
     }
 
-    /// Starts a command that serves and waits until it is ready.
+    /// Starts a server command and waits until it is ready.
     pub(crate) fn start(&self, command: Command) -> Server {
         self.start_with(command, "trace,hyper=info,h2=info,mio=info")
     }
@@ -116,11 +117,11 @@ impl Place {
         command.env("MUSTER_READY_FILE", &ready_file).env("RUST_LOG", log_filter);
         command.stdout(std::fs::File::create(&out).unwrap()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        // Through this process: limits that a test sets for the server must not stop its log.
+        // Copy the log through this process, so that resource limits that a test sets on the server do not affect it.
         let (mut pipe, mut file) = (child.stderr.take().unwrap(), std::fs::File::create(&log).unwrap());
         let copier = std::thread::spawn(move || drop(std::io::copy(&mut pipe, &mut file)));
         let logged = || std::fs::read_to_string(&log).unwrap();
-        let ready = found(logged, || {
+        let ready = wait_until_some(logged, || {
             if let Ok(text) = std::fs::read(&ready_file) {
                 return Some(serde_json::from_slice(&text).unwrap());
             }
@@ -134,12 +135,12 @@ impl Place {
 }
 
 impl Server {
-    /// Everything that it logged so far.
+    /// Standard error so far.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap()
     }
 
-    /// Everything that it printed so far.
+    /// Standard output so far.
     pub(crate) fn out(&self) -> String {
         std::fs::read_to_string(&self.out).unwrap()
     }
@@ -155,13 +156,12 @@ impl Server {
         self.ready.console.split_once("://").unwrap().1.parse().unwrap()
     }
 
-    /// Sends a signal.
     pub(crate) fn signal(&self, name: &str) {
         let status = Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap();
         assert!(status.success());
     }
 
-    /// Stops it with SIGTERM; it must end in order.
+    /// Stops the server with SIGTERM, asserts a clean exit, and returns its log and output.
     pub(crate) fn stop(mut self) -> (String, String) {
         self.signal("-TERM");
         let status = self.wait();
@@ -169,7 +169,6 @@ impl Server {
         (self.log(), self.out())
     }
 
-    /// Kills it.
     pub(crate) fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
@@ -177,8 +176,9 @@ impl Server {
 
     fn wait(&mut self) -> std::process::ExitStatus {
         let log = self.log.clone();
-        let told = || format!("it does not stop: {}", std::fs::read_to_string(&log).unwrap_or_default());
-        let status = found(told, || self.child.try_wait().unwrap());
+        let diagnostics =
+            || format!("it does not stop: {}", std::fs::read_to_string(&log).unwrap_or_default());
+        let status = wait_until_some(diagnostics, || self.child.try_wait().unwrap());
         let _ = self.copier.take().map(std::thread::JoinHandle::join);
         status
     }
@@ -191,12 +191,10 @@ impl Drop for Server {
     }
 }
 
-/// Text that a command printed.
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Whether a file with this name is in a directory.
 pub(crate) fn exists(path: &Path) -> bool {
     path.try_exists().unwrap()
 }

@@ -1,5 +1,5 @@
-//! A database that takes no writes for a while: new agents are asked to wait, known ones go on, nothing that they
-//! report meanwhile is lost.
+//! A database that temporarily rejects writes: new agents are told to retry, known agents continue, and their reports
+//! are not lost.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use opamp_proto::wire::{AgentToServer, ComponentHealth, EffectiveConfig};
 use testkit::raw::Connection;
 use testkit::{until, until_async};
 
-use crate::process::{Place, Server};
+use crate::process::{Sandbox, Server};
 
 fn report(number: u8, sequence_num: u64, status: &str) -> AgentToServer {
     AgentToServer {
@@ -21,7 +21,7 @@ fn report(number: u8, sequence_num: u64, status: &str) -> AgentToServer {
     }
 }
 
-/// The largest file that the server may write; its limit is set from outside, as a full disk would be.
+/// Sets the server's maximum file size from outside, to simulate a full disk.
 fn limit_files(server: &Server, bytes: &str) {
     let pid = server.child.id().to_string();
     let limit = format!("--fsize={bytes}:unlimited");
@@ -30,46 +30,46 @@ fn limit_files(server: &Server, bytes: &str) {
 
 #[test]
 fn s7_while_the_store_fails_new_agents_are_unavailable_and_reports_are_kept_until_it_recovers() {
-    let place = Place::new();
-    // A write beyond the limit must fail, not kill: the signal is ignored from the start.
+    let sandbox = Sandbox::new();
+    // Ignore SIGXFSZ, so that a write beyond the limit fails instead of killing the server.
     let mut command = Command::new("sh");
-    place.at_home(&mut command);
+    sandbox.isolate(&mut command);
     command.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_muster")]);
     command.args(["server", "--data-dir", "data", "--insecure-http"]);
     command.args(["--opamp-listen", "127.0.0.1:0", "--listen", "127.0.0.1:0"]);
-    let server = place.start(command);
+    let server = sandbox.start(command);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         let bearer = format!("Bearer {}", server.ready.enrolment_token.clone().unwrap());
         let headers = [("authorization", bearer.as_str())];
         let mut known = Connection::websocket(server.opamp(), &headers).await;
-        assert!(known.ask(&report(1, 0, "before")).await.error_response.is_none());
+        assert!(known.round_trip(&report(1, 0, "before")).await.error_response.is_none());
         let mut other = Connection::websocket(server.opamp(), &headers).await;
-        assert!(other.ask(&report(3, 0, "before")).await.error_response.is_none());
+        assert!(other.round_trip(&report(3, 0, "before")).await.error_response.is_none());
 
         let console = server.ready.console.trim_start_matches("http://").parse().unwrap();
         let readiness = async || Connection::to(console).await.request("GET /readyz", &[], b"").await.status;
         assert_eq!(readiness().await, 200);
         limit_files(&server, "1");
-        // Before anything else has tried to write.
+        // Readiness must fail even before any other write is attempted.
         until_async("to be not ready", async || readiness().await == 503).await;
         let mut fresh = Connection::websocket(server.opamp(), &headers).await;
-        let error = fresh.ask(&report(2, 0, "fresh")).await.error_response.expect("an error");
+        let error = fresh.round_trip(&report(2, 0, "fresh")).await.error_response.expect("an error");
         assert_eq!(error.r#type, 2, "{error:?}");
-        assert!(known.ask(&report(1, 1, "meanwhile")).await.error_response.is_none());
+        assert!(known.round_trip(&report(1, 1, "meanwhile")).await.error_response.is_none());
         until("the log of the failure", || server.log().contains("the database is not accepting writes"))
             .await;
-        assert!(other.ask(&report(3, 1, "also meanwhile")).await.error_response.is_none());
+        assert!(other.round_trip(&report(3, 1, "also meanwhile")).await.error_response.is_none());
 
         limit_files(&server, "unlimited");
         until("the recovery", || server.log().contains("the database is accepting writes again")).await;
         let mut fresh = Connection::websocket(server.opamp(), &headers).await;
-        assert!(fresh.ask(&report(2, 0, "fresh")).await.error_response.is_none());
+        assert!(fresh.round_trip(&report(2, 0, "fresh")).await.error_response.is_none());
         let password = server.ready.admin_password.clone().unwrap();
         let client = api::Client::new(&server.ready.console, &api::Trust::System, None).unwrap();
         let login = api::session::Login { username: "admin".to_owned(), password, want_token: true };
         let client = client.clone().with_token(client.login(&login).await.unwrap().token);
-        // The first was in the batch that failed, the second came while it was kept.
+        // The first report was in the failed batch; the second arrived while that batch was pending.
         for (uid, status) in [
             ("01010101-0101-0101-0101-010101010101", "meanwhile"),
             ("03030303-0303-0303-0303-030303030303", "also meanwhile"),

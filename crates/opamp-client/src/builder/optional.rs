@@ -77,7 +77,7 @@ impl Builder {
         self.status(Status::CustomCapabilities(names.into_iter().map(Into::into).collect()))
     }
 
-    /// How many outgoing custom messages may wait: 64 by default.
+    /// Maximum number of queued outgoing custom messages: 64 by default.
     #[must_use]
     pub fn custom_message_queue(mut self, capacity: usize) -> Self {
         self.flows.custom_queue = Some(capacity);

@@ -10,8 +10,8 @@ use opamp_proto::wire::{ConnectionSettingsOffers, TlsCertificate};
 use super::routes::LocalSettings;
 use crate::Tls;
 
-/// Pause after a refused CSR. Also the longest sleep before renewal is checked against the wall clock again.
-pub(crate) const RETRY: Duration = Duration::from_secs(3600);
+/// Retry delay after a rejected CSR. Also the longest sleep before renewal is checked against the wall clock again.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Checks a candidate's certificates, and pairs an OpAMP certificate that has no key with one of `keys`.
 pub(crate) fn complete(
@@ -56,7 +56,8 @@ pub(crate) fn validity(certificate: &TlsCertificate) -> Option<(SystemTime, Syst
     Some((time(leaf.validity().not_before), time(leaf.validity().not_after)))
 }
 
-/// Time until a CSR is due: at two thirds of the lifetime, or at once without a certificate for this instance_uid.
+/// Time until a CSR is due: at two thirds of the lifetime, or immediately without a certificate for this
+/// `instance_uid`.
 pub(crate) fn renewal_in(state: &ConnectionState, uid: InstanceUid, now: SystemTime) -> Duration {
     let current = state.certificate().filter(|_| state.certified_uid == uid.to_bytes());
     let Some((from, until)) = current.and_then(validity) else { return Duration::ZERO };
@@ -68,7 +69,7 @@ pub(crate) fn renewal_in(state: &ConnectionState, uid: InstanceUid, now: SystemT
 pub(crate) fn hold_off(state: &ConnectionState, now: SystemTime) -> Duration {
     let remaining =
         state.certificate().and_then(validity).and_then(|(_, until)| until.duration_since(now).ok());
-    (remaining.unwrap_or_default() / 2).clamp(Duration::from_secs(1), RETRY)
+    (remaining.unwrap_or_default() / 2).clamp(Duration::from_secs(1), RETRY_INTERVAL)
 }
 
 /// A new P-256 key and a CSR with the instance_uid as its common name.

@@ -20,10 +20,10 @@ use crate::connections::routes::{Routes, header_map};
 use crate::hook::blocking;
 use crate::http::{Connection, attempt_headers, hyper_error, location, retry_after};
 
-/// Attempts in a row without progress before a download fails.
+/// Maximum number of consecutive attempts without progress.
 const MAX_ATTEMPTS: u32 = 6;
-/// Longest `Retry-After` that is obeyed.
-const MAX_PAUSE: Duration = Duration::from_secs(300);
+/// Upper bound for `Retry-After`.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Download<'a> {
@@ -42,7 +42,7 @@ impl Download<'_> {
             let length = tokio::fs::metadata(self.path).await.map_or(0, |metadata| metadata.len());
             failures = if length > furthest { 1 } else { failures + 1 };
             furthest = furthest.max(length);
-            let stated = match &failure {
+            let retry_delay = match &failure {
                 _ if failures >= MAX_ATTEMPTS => None,
                 Failure::Broken(_) => Some(Duration::ZERO),
                 Failure::Status { code: 408 | 429 | 500.., retry_after, .. } => {
@@ -52,19 +52,24 @@ impl Download<'_> {
                 Failure::Status { code: 401, .. } if failures == 1 => Some(Duration::ZERO),
                 _ => None,
             };
-            let stated = stated.ok_or_else(|| format!("download failed: {failure}"))?;
+            let retry_delay = retry_delay.ok_or_else(|| format!("download failed: {failure}"))?;
             tracing::debug!(%failure, "retrying a package download");
-            let first = self.limits.retry_pause.min(MAX_PAUSE);
+            let first = self.limits.retry_pause.min(MAX_RETRY_DELAY);
             let backoff = backoff::Exponential::new(first, Duration::MAX).delay(failures - 1);
             let jitter = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
-            tokio::time::sleep(stated.min(MAX_PAUSE) + backoff.mul_f64(0.5 + jitter)).await;
+            tokio::time::sleep(retry_delay.min(MAX_RETRY_DELAY) + backoff.mul_f64(0.5 + jitter)).await;
         }
     }
 
     async fn attempt(&self) -> Result<(), Failure> {
-        let mut output =
-            File::options().append(true).create(true).mode(0o600).open(self.path).await.map_err(disk)?;
-        let mut offset = output.metadata().await.map_err(disk)?.len();
+        let mut output = File::options()
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(self.path)
+            .await
+            .map_err(disk_error)?;
+        let mut offset = output.metadata().await.map_err(disk_error)?.len();
         let (_connection, response) =
             timeout(self.limits.stall_timeout, self.get(offset)).await.map_err(stalled)??;
         let range = response
@@ -77,12 +82,13 @@ impl Download<'_> {
             StatusCode::PARTIAL_CONTENT if range.starts_with(&format!("bytes {offset}-")) => {}
             StatusCode::RANGE_NOT_SATISFIABLE if total == Some(offset) => return Ok(()),
             StatusCode::PARTIAL_CONTENT | StatusCode::RANGE_NOT_SATISFIABLE => {
-                output.set_len(0).await.map_err(disk)?;
+                output.set_len(0).await.map_err(disk_error)?;
                 return Err(Failure::Broken("the server did not send the requested range".to_owned()));
             }
             StatusCode::OK => {
-                output.set_len(0).await.map_err(disk)?;
-                (offset, total) = (0, response.body().size_hint().exact());
+                output.set_len(0).await.map_err(disk_error)?;
+                offset = 0;
+                total = response.body().size_hint().exact();
             }
             status => {
                 let retry_after = retry_after(response.headers(), std::time::SystemTime::now());
@@ -94,7 +100,7 @@ impl Download<'_> {
             }
         }
         let copied = self.copy(response.into_body(), &mut output, offset, total).await;
-        output.flush().await.map_err(disk)?;
+        output.flush().await.map_err(disk_error)?;
         copied
     }
 
@@ -104,12 +110,12 @@ impl Download<'_> {
         let mut endpoint = origin.clone();
         for _ in 0..=routes.opamp.max_redirects {
             let (routes, target) = (routes.clone(), endpoint.clone());
-            let way = blocking(move || routes.download(target)).await.map_err(Failure::Protocol)?;
+            let route = blocking(move || routes.download(target)).await.map_err(Failure::Protocol)?;
             let mut request = Request::get(endpoint.target())
                 .body(Full::default())
                 .map_err(|error| Failure::Protocol(error.to_string()))?;
             let headers = request.headers_mut();
-            *headers = attempt_headers(&way, &endpoint).await?;
+            *headers = attempt_headers(&route, &endpoint).await?;
             if origin.trusts(&endpoint) {
                 headers.extend(header_map(self.file.headers.as_ref()).map_err(Failure::Protocol)?);
             }
@@ -118,7 +124,7 @@ impl Download<'_> {
             {
                 headers.insert(header::RANGE, range);
             }
-            let mut connection = Connection::open(&way, &endpoint).await?;
+            let mut connection = Connection::open(&route, &endpoint).await?;
             let response = connection
                 .send(request)
                 .await
@@ -146,7 +152,7 @@ impl Download<'_> {
             let Ok(data) = frame.into_data() else { continue };
             length += data.len() as u64;
             self.check_size(length)?;
-            output.write_all(&data).await.map_err(disk)?;
+            output.write_all(&data).await.map_err(disk_error)?;
             if Instant::now() >= next_report {
                 next_report = Instant::now() + PROGRESS_INTERVAL;
                 self.progress.send_replace(PackageDownloadDetails {
@@ -173,7 +179,7 @@ impl Download<'_> {
     }
 }
 
-fn disk(error: std::io::Error) -> Failure {
+fn disk_error(error: std::io::Error) -> Failure {
     Failure::Protocol(format!("cannot write the file: {error}"))
 }
 

@@ -113,7 +113,10 @@ impl Worker {
             signature,
         };
         let manifest = on_disk(slot, Slot::manifest).await?;
-        if !manifest.versions().any(|held| held.id == version.id && held.signature == version.signature) {
+        if !manifest
+            .versions()
+            .any(|installed| installed.id == version.id && installed.signature == version.signature)
+        {
             let path = self.store.download_path(&version.id);
             self.fetch(file, &path, Arc::new(verifier)).await?;
             let (slot, id, limits) = (slot.clone(), version.id.clone(), self.options.limits.clone());
@@ -144,7 +147,7 @@ impl Worker {
         on_disk(slot, move |slot| slot.link("current", Some(&linked))).await?;
         hook::call(self.options.limits.hook_timeout, || self.options.hook.activate(slot.package(&version)))
             .await?;
-        let previous = old.versions().find(|held| held.id != version.id).cloned();
+        let previous = old.versions().find(|installed| installed.id != version.id).cloned();
         on_disk(slot, move |slot| slot.commit(&Manifest { current: Some(version), previous })).await
     }
 

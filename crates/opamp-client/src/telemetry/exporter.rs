@@ -14,7 +14,7 @@ use opentelemetry_http::{HttpClient, HttpError};
 use tokio::sync::watch;
 
 use crate::connections::routes::Routes;
-use crate::dial::Way;
+use crate::dial::Route;
 use crate::http::{Connection, attempt_headers};
 
 const MAX_RESPONSE: usize = 64 * 1024;
@@ -45,15 +45,17 @@ impl std::fmt::Debug for Exporter {
 impl HttpClient for Exporter {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let Some(target) = self.target.borrow().clone() else { return Ok(Response::default()) };
-        let Some(way) = target.routes.telemetry[self.signal].clone() else { return Ok(Response::default()) };
+        let Some(route) = target.routes.telemetry[self.signal].clone() else {
+            return Ok(Response::default());
+        };
         // The SDK's headers are dropped: those from the environment were meant for another destination.
         let (body, limit) = (with_resource(request.into_body(), &target)?, self.timeout);
         let export = target.runtime.spawn(async move {
-            let result = tokio::time::timeout(limit, post(&way, body)).await.unwrap_or_else(|late| Err(late.into()));
+            let result = tokio::time::timeout(limit, post(&route, body)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
             match &result {
                 Ok(response) if response.status().is_success() => {}
-                Ok(response) => tracing::warn!(endpoint = %way.endpoint, status = %response.status(), "own telemetry was rejected"),
-                Err(error) => tracing::warn!(endpoint = %way.endpoint, %error, "cannot export own telemetry"),
+                Ok(response) => tracing::warn!(endpoint = %route.endpoint, status = %response.status(), "own telemetry was rejected"),
+                Err(error) => tracing::warn!(endpoint = %route.endpoint, %error, "cannot export own telemetry"),
             }
             result
         });
@@ -67,12 +69,13 @@ impl HttpClient for Exporter {
     }
 }
 
-async fn post(way: &Way, body: Bytes) -> Result<Response<Bytes>, HttpError> {
-    let mut request = Request::post(way.endpoint.target()).body(Full::new(body))?;
+async fn post(route: &Route, body: Bytes) -> Result<Response<Bytes>, HttpError> {
+    let mut request = Request::post(route.endpoint.target()).body(Full::new(body))?;
     *request.headers_mut() =
-        attempt_headers(way, &way.endpoint).await.map_err(|failure| failure.to_string())?;
+        attempt_headers(route, &route.endpoint).await.map_err(|failure| failure.to_string())?;
     request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
-    let mut connection = Connection::open(way, &way.endpoint).await.map_err(|failure| failure.to_string())?;
+    let mut connection =
+        Connection::open(route, &route.endpoint).await.map_err(|failure| failure.to_string())?;
     let (head, body) = connection.send(request).await?.into_parts();
     Ok(Response::from_parts(head, Limited::new(body, MAX_RESPONSE).collect().await?.to_bytes()))
 }

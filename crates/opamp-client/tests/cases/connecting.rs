@@ -1,4 +1,4 @@
-//! Endpoints and builders: what is accepted, what is refused before anything is sent.
+//! Validation of endpoints and builder options before anything is sent.
 
 use opamp_client::{BuildError, Client, Endpoint, InvalidEndpoint};
 use testkit::FakeServer;
@@ -25,7 +25,7 @@ fn v18_the_scheme_alone_decides_about_tls() {
 }
 
 #[test]
-fn an_endpoint_without_sense_is_refused_with_a_reason() {
+fn invalid_endpoint_is_rejected_with_a_reason() {
     assert!(matches!(Endpoint::parse("example.com:4320"), Err(InvalidEndpoint::Scheme(_))));
     assert!(matches!(Endpoint::parse("/v1/opamp"), Err(InvalidEndpoint::NotAUrl(_))));
     assert_eq!(Endpoint::parse("tcp://example.com"), Err(InvalidEndpoint::Scheme("tcp".to_owned())));
@@ -33,7 +33,7 @@ fn an_endpoint_without_sense_is_refused_with_a_reason() {
 }
 
 #[test]
-fn a_query_is_sent_and_not_shown() {
+fn query_is_sent_but_not_displayed() {
     let endpoint = Endpoint::parse("ws://example.com/x?token=secret").unwrap();
     assert_eq!(
         (endpoint.target(), endpoint.to_string()),
@@ -42,21 +42,21 @@ fn a_query_is_sent_and_not_shown() {
 }
 
 #[tokio::test]
-async fn a_header_that_http_does_not_allow_is_refused_without_showing_it() {
+async fn invalid_header_is_rejected_without_revealing_its_value() {
     let refused = Client::builder("ws://127.0.0.1:1").bearer_token("a\nsecret").start().await;
     let Err(error @ BuildError::Header(_)) = refused else { panic!("the header was accepted") };
     assert!(!error.to_string().contains("secret"));
 }
 
 #[tokio::test]
-async fn a_name_that_does_not_resolve_is_called_that() {
+async fn dns_failure_names_the_host() {
     let (_client, mut events) = builder("ws://name.invalid:4320").start().await.unwrap();
     let (reason, _) = disconnected(&mut events).await;
     assert!(reason.starts_with("cannot resolve \"name.invalid\""), "{reason}");
 }
 
 #[tokio::test]
-async fn a_path_without_an_opamp_server_is_called_that() {
+async fn status_404_suggests_the_usual_opamp_path() {
     for scheme in ["ws", "http"] {
         let server = FakeServer::plain().await;
         let (_client, mut events) = builder(server.url(scheme)).start().await.unwrap();

@@ -47,8 +47,9 @@ fn offer(change: impl FnOnce(&mut Opamp)) -> Offers {
 fn certificate(days: i64) -> Offers {
     let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
     let now = time::OffsetDateTime::now_utc();
-    (params.not_before, params.not_after) =
-        (now - time::Duration::days(1000), now + time::Duration::days(days));
+    params.not_before = now - time::Duration::days(1000);
+    params.not_after = now + time::Duration::days(days);
+
     let (cert, private_key) = (params.self_signed(&key).unwrap().pem().into(), key.serialize_pem().into());
     offer(|opamp| opamp.certificate = Some(wire::TlsCertificate { cert, private_key, ..Default::default() }))
 }
@@ -56,7 +57,8 @@ fn certificate(days: i64) -> Offers {
 fn storage_with(directory: &tempfile::TempDir, accepted: Offers) -> FileStorage {
     let (mut storage, mut state) = (FileStorage::new(directory), ConnectionState::default());
     let instance_uid = opamp_client::proto::InstanceUid::generate(1, [1; _]);
-    (state.accepted, state.certified_uid) = (accepted, instance_uid.to_bytes());
+    state.accepted = accepted;
+    state.certified_uid = instance_uid.to_bytes();
     storage.save(&opamp_client::Saved { instance_uid, remote_config: None }).unwrap();
     storage.save_connection(&state).unwrap();
     storage
@@ -129,7 +131,7 @@ async fn csr_18_a_certificate_is_renewed_at_two_thirds_of_its_lifetime_or_on_dem
 }
 
 #[tokio::test]
-async fn an_expired_certificate_gives_way_to_the_bootstrap_one_and_is_not_accepted_again() {
+async fn expired_certificate_falls_back_to_bootstrap_and_is_not_accepted_again() {
     let (authority, directory) = (Authority::new("CA"), tempfile::tempdir().unwrap());
     let server = FakeServer::tls(authority.server_config_for_clients(&["127.0.0.1"])).await;
     let (cert, key) = authority.issue_pem(&["bootstrap"]);
@@ -174,8 +176,8 @@ async fn c35_periodic_exports_time_out_and_use_their_own_headers_and_proxy() {
     metrics.proxy.get_or_insert_default().url = proxy.url("http");
     let offer = Offers { own_metrics: Some(metrics), ..offer(|it| it.headers = Some(Default::default())) };
     assert_eq!(apply(&server, &mut peer, offer).await, "");
-    let mut seen = 0;
-    while seen < 2 {
+    let mut exports = 0;
+    while exports < 2 {
         // On a busy machine an export can time out before its request is written.
         let mut sink = proxy.accept().await;
         if sink.try_request().await.is_ok()
@@ -183,8 +185,8 @@ async fn c35_periodic_exports_time_out_and_use_their_own_headers_and_proxy() {
             && let Ok(request) = sink.try_request().await
         {
             assert_eq!(request.header("authorization"), None);
-            assert!(sink.ends().await);
-            seen += 1;
+            assert!(sink.wait_for_close().await);
+            exports += 1;
         }
     }
 }

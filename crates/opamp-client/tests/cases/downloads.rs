@@ -65,7 +65,7 @@ async fn c8_a_newer_offer_cancels_a_stalled_download() {
     let mut agent = Installer::start(packages(directory.path())).await;
     let mut stalled = begin(&mut agent, "0123").await;
     assert_eq!(agent.install("2", b"two").await, "");
-    assert!(stalled.ends().await);
+    assert!(stalled.wait_for_close().await);
     assert_eq!(fs::read_dir(directory.path().join("_downloads")).unwrap().count(), 0);
 }
 

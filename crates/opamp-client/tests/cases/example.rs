@@ -1,7 +1,7 @@
-//! The example of the crate's documentation, as it stands there, against a server.
+//! Runs the example from the crate documentation, unmodified, against a fake server.
 
 use opamp_client::proto::wire::{CommandType, ServerToAgent, ServerToAgentCommand};
-use testkit::{FakeServer, soon};
+use testkit::{FakeServer, with_deadline};
 
 use crate::support::*;
 
@@ -20,13 +20,13 @@ async fn the_documented_example_connects_keeps_its_identity_and_ends_when_asked(
         peer.upgrade().await;
         let first = acknowledge(&mut peer).await;
         let command = Some(ServerToAgentCommand { r#type: CommandType::Restart.into() });
-        peer.push(&ServerToAgent { command, ..answer_to(&first) }).await;
+        peer.push(&ServerToAgent { command, ..ack_for(&first) }).await;
         assert!(peer.message().await.agent_disconnect.is_some());
         peer.frame().await;
         peer.send_close(1000, "").await;
         first
     };
-    let (ended, first) = tokio::join!(soon("the example's end", minimal::run(&url, state)), script);
+    let (ended, first) = tokio::join!(with_deadline("the example's end", minimal::run(&url, state)), script);
     ended.unwrap();
     let name = &first.agent_description.unwrap().identifying_attributes[0];
     assert_eq!(name.key, "service.name");

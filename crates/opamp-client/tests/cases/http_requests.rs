@@ -1,4 +1,4 @@
-//! The plain HTTP transport on the wire: requests, answers, the connection between them.
+//! The plain HTTP transport on the wire: requests, responses and connection reuse.
 
 use std::io::Write;
 use std::time::Duration;
@@ -43,9 +43,10 @@ async fn close_7_http_13_requests_follow_each_other_on_one_connection() {
 }
 
 #[tokio::test]
-async fn http_7_without_news_the_agent_polls_at_its_interval() {
+async fn http_7_idle_agent_polls_at_its_interval() {
     let server = FakeServer::plain().await;
-    let polling = builder(server.url("http")).timing(Timing { poll: Duration::from_millis(20), ..quick() });
+    let polling =
+        builder(server.url("http")).timing(Timing { poll: Duration::from_millis(20), ..fast_timing() });
     let (_client, _events) = polling.start().await.unwrap();
     let mut peer = server.accept().await;
     assert!(is_full(&acknowledge_request(&mut peer).await.message()));
@@ -57,7 +58,7 @@ async fn http_7_without_news_the_agent_polls_at_its_interval() {
 }
 
 #[tokio::test]
-async fn s1_a_connection_that_the_server_closed_while_it_was_idle_costs_nothing() {
+async fn s1_idle_connection_closed_by_the_server_is_replaced_without_backoff() {
     let server = FakeServer::plain().await;
     let (client, mut events) = builder(server.url("http")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -68,12 +69,12 @@ async fn s1_a_connection_that_the_server_closed_while_it_was_idle_costs_nothing(
     let mut peer = server.accept().await;
     assert_eq!(acknowledge_request(&mut peer).await.message().health.unwrap().status, "later");
     tokio::join!(client.stop(), acknowledge_request(&mut peer));
-    let heard: Vec<_> = std::iter::from_fn(|| events_now(&mut events)).collect();
-    assert!(heard.iter().all(|event| !event.contains("retry_in: Some")), "{heard:?}");
+    let received: Vec<_> = std::iter::from_fn(|| try_next_event(&mut events)).collect();
+    assert!(received.iter().all(|event| !event.contains("retry_in: Some")), "{received:?}");
 }
 
-/// The next event that is there already.
-fn events_now(events: &mut opamp_client::Events) -> Option<String> {
+/// Returns the next event if one is already queued.
+fn try_next_event(events: &mut opamp_client::Events) -> Option<String> {
     let mut next = Box::pin(events.next());
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     match next.as_mut().poll(&mut context) {
@@ -83,7 +84,7 @@ fn events_now(events: &mut opamp_client::Events) -> Option<String> {
 }
 
 #[tokio::test]
-async fn c1_c12_after_a_broken_connection_the_same_bytes_come_again() {
+async fn c1_c12_same_bytes_are_resent_after_a_broken_connection() {
     let server = FakeServer::plain().await;
     let (_client, _events) = builder(server.url("http")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -117,18 +118,18 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
 
 #[tokio::test]
-async fn a_compressed_answer_is_read() {
+async fn gzip_response_is_decoded() {
     let server = FakeServer::plain().await;
     let (_client, mut events) = builder(server.url("http")).start().await.unwrap();
     let mut peer = server.accept().await;
     let message = peer.request().await.message();
-    let body = gzip(&encoded(&answer_to(&message)));
+    let body = gzip(&encoded(&ack_for(&message)));
     peer.respond(200, &[PROTOBUF, ("content-encoding", "gzip")], &body).await;
     connected(&mut events).await;
 }
 
-/// What the client says about an answer; `respond` sends it.
-async fn refusal(respond: impl AsyncFn(&mut Peer)) -> String {
+/// Returns the client's disconnect reason for the response that `respond` sends.
+async fn disconnect_reason(respond: impl AsyncFn(&mut Peer)) -> String {
     let server = FakeServer::plain().await;
     let limited = builder(server.url("http")).max_message(MessageLimit::try_new(10_000).unwrap());
     let (_client, mut events) = limited.start().await.unwrap();
@@ -139,22 +140,22 @@ async fn refusal(respond: impl AsyncFn(&mut Peer)) -> String {
 }
 
 #[tokio::test]
-async fn c26_an_answer_over_the_limit_is_not_read_to_its_end() {
-    let announced = refusal(async |peer| {
+async fn c26_oversized_response_is_not_read_to_the_end() {
+    let announced = disconnect_reason(async |peer| {
         peer.write(
             b"HTTP/1.1 200 OK\r\ncontent-type: application/x-protobuf\r\ncontent-length: 100000000\r\n\r\n",
         )
         .await;
         while peer.try_write(&[0; 65536]).await {}
     });
-    let endless = refusal(async |peer| {
+    let endless = disconnect_reason(async |peer| {
         peer.write(
             b"HTTP/1.1 200 OK\r\ncontent-type: application/x-protobuf\r\ntransfer-encoding: chunked\r\n\r\n",
         )
         .await;
         while peer.try_write(format!("1000\r\n{}\r\n", "x".repeat(0x1000)).as_bytes()).await {}
     });
-    let bomb = refusal(async |peer| {
+    let bomb = disconnect_reason(async |peer| {
         peer.respond(200, &[PROTOBUF, ("content-encoding", "gzip")], &gzip(&vec![0; 5_000_000])).await;
     });
     for reason in [announced.await, endless.await, bomb.await] {
@@ -164,7 +165,7 @@ async fn c26_an_answer_over_the_limit_is_not_read_to_its_end() {
 
 #[tokio::test]
 async fn an_endless_error_page_is_not_read_to_its_end() {
-    let reason = refusal(async |peer| {
+    let reason = disconnect_reason(async |peer| {
         peer.write(b"HTTP/1.1 500 No\r\ntransfer-encoding: chunked\r\n\r\n").await;
         while peer.try_write(format!("1000\r\n{}\r\n", "x".repeat(0x1000)).as_bytes()).await {}
     });
@@ -172,19 +173,21 @@ async fn an_endless_error_page_is_not_read_to_its_end() {
 }
 
 #[tokio::test]
-async fn a_web_page_in_place_of_an_answer_is_called_that() {
-    let reason = refusal(async |peer| {
+async fn html_response_is_reported_as_not_opamp() {
+    let reason = disconnect_reason(async |peer| {
         peer.respond(200, &[("content-type", "text/html")], b"<html>login</html>").await
     });
     assert!(reason.await.ends_with("returned content type \"text/html\"; it is not an OpAMP server"));
 }
 
 #[tokio::test]
-async fn damaged_gzip_and_unknown_codings_are_told() {
-    let damaged =
-        refusal(async |peer| peer.respond(200, &[PROTOBUF, ("content-encoding", "gzip")], b"no gzip").await);
+async fn invalid_gzip_and_unknown_encodings_are_reported() {
+    let damaged = disconnect_reason(async |peer| {
+        peer.respond(200, &[PROTOBUF, ("content-encoding", "gzip")], b"no gzip").await
+    });
     assert!(damaged.await.contains("invalid gzip"));
-    let unknown =
-        refusal(async |peer| peer.respond(200, &[PROTOBUF, ("content-encoding", "br")], b"x").await);
+    let unknown = disconnect_reason(async |peer| {
+        peer.respond(200, &[PROTOBUF, ("content-encoding", "br")], b"x").await
+    });
     assert!(unknown.await.contains("Content-Encoding other than gzip"));
 }

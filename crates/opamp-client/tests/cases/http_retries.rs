@@ -1,4 +1,4 @@
-//! Refusals over both transports: how long the client waits, and what it sends afterwards.
+//! Error responses on both transports: how long the client waits, and what it sends afterwards.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,10 +10,10 @@ use testkit::FakeServer;
 
 use crate::support::*;
 
-/// The pause that follows a refusal with these headers, before jitter of at most 20 ms.
-async fn pause_after(scheme: &str, code: u16, headers: &[(&str, &str)]) -> Duration {
+/// The retry delay after an error response with these headers, plus at most 20 ms of jitter.
+async fn retry_delay_after(scheme: &str, code: u16, headers: &[(&str, &str)]) -> Duration {
     let server = FakeServer::plain().await;
-    let timing = Timing { throttle_min: Duration::from_secs(1000), ..quick() };
+    let timing = Timing { throttle_min: Duration::from_secs(1000), ..fast_timing() };
     let (_client, mut events) = builder(server.url(scheme)).timing(timing).start().await.unwrap();
     let mut peer = server.accept().await;
     peer.request().await;
@@ -32,21 +32,24 @@ async fn c5_s21_throttle_7_retry_after_is_obeyed_in_both_forms_for_503_and_429_o
     let jitter = Duration::from_millis(20);
     for scheme in ["ws", "http"] {
         for code in [503, 429] {
-            assert_eq!(pause_after(scheme, code, &[("retry-after", "77")]).await, Duration::from_secs(77));
-            let future = pause_after(scheme, code, &[("retry-after", &date(1))]).await;
+            assert_eq!(
+                retry_delay_after(scheme, code, &[("retry-after", "77")]).await,
+                Duration::from_secs(77)
+            );
+            let future = retry_delay_after(scheme, code, &[("retry-after", &date(1))]).await;
             assert!((3500..=3600).contains(&future.as_secs()), "{future:?}");
-            assert!(pause_after(scheme, code, &[("retry-after", &date(-1))]).await <= jitter);
-            for useless in ["soon", "-5", ""] {
-                let pause = pause_after(scheme, code, &[("retry-after", useless)]).await;
-                assert!(pause >= Duration::from_secs(1000) && pause <= Duration::from_secs(1000) + jitter);
+            assert!(retry_delay_after(scheme, code, &[("retry-after", &date(-1))]).await <= jitter);
+            for invalid in ["soon", "-5", ""] {
+                let delay = retry_delay_after(scheme, code, &[("retry-after", invalid)]).await;
+                assert!(delay >= Duration::from_secs(1000) && delay <= Duration::from_secs(1000) + jitter);
             }
-            assert!(pause_after(scheme, code, &[]).await >= Duration::from_secs(1000));
+            assert!(retry_delay_after(scheme, code, &[]).await >= Duration::from_secs(1000));
         }
     }
 }
 
 #[tokio::test]
-async fn c12_a_hundred_refusals_use_one_connection() {
+async fn c12_repeated_error_responses_reuse_one_connection() {
     let server = FakeServer::plain().await;
     let (_client, mut events) = builder(server.url("http")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -63,9 +66,9 @@ async fn c12_a_hundred_refusals_use_one_connection() {
 async fn c20_after_401_the_same_report_comes_with_fresh_headers() {
     for scheme in ["http", "ws"] {
         let server = FakeServer::plain().await;
-        let asked = Arc::new(AtomicUsize::new(0));
+        let calls = Arc::new(AtomicUsize::new(0));
         let provider = move || {
-            let number = asked.fetch_add(1, Ordering::Relaxed);
+            let number = calls.fetch_add(1, Ordering::Relaxed);
             async move {
                 let mut headers = HeaderMap::new();
                 headers.insert(AUTHORIZATION, format!("Bearer token-{number}").parse().unwrap());
@@ -95,7 +98,7 @@ async fn c20_after_401_the_same_report_comes_with_fresh_headers() {
 }
 
 #[tokio::test]
-async fn headers_that_cannot_be_had_are_a_failed_attempt() {
+async fn headers_provider_error_fails_the_attempt() {
     let server = FakeServer::plain().await;
     let provider = || async { Err("the vault is sealed".to_owned()) };
     let (_client, mut events) = builder(server.url("ws")).headers(provider).start().await.unwrap();
@@ -104,15 +107,15 @@ async fn headers_that_cannot_be_had_are_a_failed_attempt() {
 }
 
 #[tokio::test]
-async fn c21_retx_1_a_request_without_an_answer_is_given_up_and_comes_again() {
+async fn c21_retx_1_unanswered_request_times_out_and_is_resent() {
     let server = FakeServer::plain().await;
-    let timing = Timing { answer: Duration::from_millis(100), ..quick() };
+    let timing = Timing { answer: Duration::from_millis(100), ..fast_timing() };
     let (_client, mut events) = builder(server.url("http")).timing(timing).start().await.unwrap();
     let mut hung = server.accept().await;
     let first = hung.request().await;
     let (reason, _) = disconnected(&mut events).await;
     assert!(reason.contains("did not respond"), "{reason}");
-    assert!(hung.ends().await);
+    assert!(hung.wait_for_close().await);
     let mut peer = server.accept().await;
     assert_eq!(acknowledge_request(&mut peer).await.body, first.body);
 }
@@ -133,7 +136,7 @@ async fn c33_a_request_that_is_too_large_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn c31_a_port_without_a_listener_is_tried_again_and_again() {
+async fn c31_refused_connection_is_retried() {
     let server = FakeServer::plain().await;
     let address = server.address();
     drop(server);
@@ -148,13 +151,14 @@ async fn c31_a_port_without_a_listener_is_tried_again_and_again() {
 }
 
 #[tokio::test]
-async fn bad_4_a_bad_request_is_told_and_not_repeated() {
+async fn bad_4_error_response_is_reported_and_not_retried() {
     use opamp_client::proto::wire::{ServerErrorResponseType, ServerToAgent};
     let server = FakeServer::plain().await;
     let (client, mut events) = builder(server.url("http")).start().await.unwrap();
     let mut peer = server.accept().await;
     let uid = peer.request().await.message().instance_uid;
-    peer.answer(&ServerToAgent::refuse(uid, ServerErrorResponseType::BadRequest, "no name")).await;
+    peer.respond_with_message(&ServerToAgent::refuse(uid, ServerErrorResponseType::BadRequest, "no name"))
+        .await;
     assert_eq!(refused(&mut events).await, "bad request: no name");
     client.set_health(health("next"));
     let next = acknowledge_request(&mut peer).await.message();

@@ -1,5 +1,5 @@
-//! The client against a scripted server: what goes over the wire, what the application hears, and how faults
-//! that other implementations had are met. Names begin with the id of the requirement or case.
+//! Tests the client against a scripted server: wire traffic, application events, and regressions known from other
+//! implementations. Test names start with the ID of the requirement or case.
 
 #![allow(
     clippy::unwrap_used,

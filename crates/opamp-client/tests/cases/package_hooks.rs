@@ -8,7 +8,7 @@ use testkit::until;
 
 use crate::package_support::*;
 
-/// Does what the installed file says, and records what it saw.
+/// A hook whose behaviour depends on the installed file's content. Records its calls.
 #[derive(Clone, Default)]
 struct Hook(Arc<Mutex<Vec<String>>>);
 

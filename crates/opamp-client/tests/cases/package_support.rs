@@ -19,7 +19,9 @@ pub(crate) struct Installer {
 
 pub(crate) fn limits() -> PackageLimits {
     let mut limits = PackageLimits::default();
-    (limits.download_bytes, limits.extracted_bytes, limits.entries) = (200_000, 10_000, 10);
+    limits.download_bytes = 200_000;
+    limits.extracted_bytes = 10_000;
+    limits.entries = 10;
     limits.retry_pause = Duration::from_millis(1);
     limits
 }
@@ -82,10 +84,10 @@ impl Installer {
         next_request(&self.files).await.0.respond(200, &[], content).await;
     }
 
-    pub(crate) async fn status(&mut self, wanted: impl Fn(&PackageStatus) -> bool) -> PackageStatus {
+    pub(crate) async fn status(&mut self, predicate: impl Fn(&PackageStatus) -> bool) -> PackageStatus {
         loop {
             let status = self.peer.message().await.package_statuses.unwrap().packages.remove("app");
-            if let Some(status) = status.filter(&wanted) {
+            if let Some(status) = status.filter(&predicate) {
                 return status;
             }
         }

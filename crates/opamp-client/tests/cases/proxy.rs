@@ -1,7 +1,7 @@
 //! `HTTPS_PROXY`. The client runs in a child process, because the environment is shared by all tests of a process.
 
 use opamp_client::Tls;
-use testkit::{Authority, FakeServer, soon};
+use testkit::{Authority, FakeServer, with_deadline};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -30,7 +30,7 @@ async fn a_tls_connection_is_tunnelled_through_https_proxy() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    let (mut client, _) = soon("a connection to the proxy", proxy.accept()).await.unwrap();
+    let (mut client, _) = with_deadline("a connection to the proxy", proxy.accept()).await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(client.read_u8().await.unwrap());
@@ -42,5 +42,5 @@ async fn a_tls_connection_is_tunnelled_through_https_proxy() {
     let mut peer = server.accept().await;
     peer.upgrade().await;
     acknowledge(&mut peer).await;
-    assert!(soon("the client's exit", child.wait()).await.unwrap().success());
+    assert!(with_deadline("the client's exit", child.wait()).await.unwrap().success());
 }

@@ -1,4 +1,4 @@
-//! Redirects: followed with a limit, without showing credentials to strangers (`C19`).
+//! Redirects are followed up to a limit, without leaking credentials to other origins (`C19`).
 
 use testkit::FakeServer;
 
@@ -29,8 +29,8 @@ async fn c19_a_redirect_on_the_same_server_is_followed_with_credentials_on_both_
 async fn c19_credentials_do_not_go_to_another_server() {
     for scheme in ["ws", "http"] {
         let (server, other) = (FakeServer::plain().await, FakeServer::plain().await);
-        let secret = builder(server.url(scheme)).bearer_token("t1").header("x-api-key", "k1");
-        let (_client, mut events) = secret.start().await.unwrap();
+        let authenticated = builder(server.url(scheme)).bearer_token("t1").header("x-api-key", "k1");
+        let (_client, mut events) = authenticated.start().await.unwrap();
         let mut peer = server.accept().await;
         assert_eq!(peer.request().await.header("x-api-key"), Some("k1"));
         peer.respond(302, &[("location", &other.url("http"))], b"").await;
@@ -63,7 +63,7 @@ async fn c19_a_redirect_loop_ends() {
 }
 
 #[tokio::test]
-async fn c19_a_redirect_from_tls_to_plain_text_or_without_a_place_is_refused() {
+async fn c19_redirect_to_plain_text_or_without_location_is_rejected() {
     let authority = testkit::Authority::new("test");
     let server = FakeServer::tls(authority.server_config(&["127.0.0.1"])).await;
     let tls = opamp_client::Tls::new().with_ca_pem(authority.pem().as_bytes()).unwrap();

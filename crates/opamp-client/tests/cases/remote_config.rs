@@ -1,4 +1,4 @@
-//! A configuration's way from the server to the application and its status' way back.
+//! Delivery of remote configuration to the application, and of its status to the server.
 
 use bytes::Bytes;
 use opamp_client::proto::agent::Status;
@@ -14,7 +14,7 @@ fn offer(message: &AgentToServer, hash: &'static str, body: &'static str) -> Ser
     let file = AgentConfigFile { body: Bytes::from_static(body.as_bytes()), ..AgentConfigFile::default() };
     let config = Some(AgentConfigMap { config_map: [(String::new(), file)].into() });
     let remote_config = Some(AgentRemoteConfig { config, config_hash: Bytes::from_static(hash.as_bytes()) });
-    ServerToAgent { remote_config, ..answer_to(message) }
+    ServerToAgent { remote_config, ..ack_for(message) }
 }
 
 async fn remote_config(events: &mut Events) -> RemoteConfig {
@@ -31,7 +31,7 @@ async fn status(peer: &mut Peer) -> (String, i32, String) {
 }
 
 #[tokio::test]
-async fn c18_rcfg_3_rcfg_5_the_error_of_a_failed_configuration_is_gone_after_one_that_works() {
+async fn c18_rcfg_3_rcfg_5_successful_config_clears_the_previous_error() {
     let server = FakeServer::plain().await;
     let (client, mut events) = builder(server.url("ws")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -71,25 +71,25 @@ async fn c23_an_effective_configuration_that_did_not_change_is_not_sent() {
 }
 
 #[tokio::test]
-async fn c29_offers_without_a_config_or_without_bodies_do_not_end_the_client() {
+async fn c29_offers_without_a_config_or_bodies_do_not_stop_the_client() {
     let server = FakeServer::plain().await;
     let (_client, mut events) = builder(server.url("ws")).start().await.unwrap();
     let mut peer = server.accept().await;
     peer.upgrade().await;
     let message = peer.message().await;
     let hash = Bytes::from_static(b"h1");
-    let nothing = AgentRemoteConfig { config: None, config_hash: hash };
-    peer.push(&ServerToAgent { remote_config: Some(nothing), ..answer_to(&message) }).await;
+    let missing = AgentRemoteConfig { config: None, config_hash: hash };
+    peer.push(&ServerToAgent { remote_config: Some(missing), ..ack_for(&message) }).await;
     assert_eq!(status(&mut peer).await.1, 3);
     let files = [("a".to_owned(), AgentConfigFile::default())].into();
     let config = Some(AgentConfigMap { config_map: files });
     let bodiless = AgentRemoteConfig { config, config_hash: Bytes::from_static(b"h2") };
-    peer.push(&ServerToAgent { remote_config: Some(bodiless), ..answer_to(&message) }).await;
+    peer.push(&ServerToAgent { remote_config: Some(bodiless), ..ack_for(&message) }).await;
     assert!(remote_config(&mut events).await.config.config_map["a"].body.is_empty());
 }
 
 #[tokio::test]
-async fn an_application_that_sleeps_gets_the_latest_configuration_only() {
+async fn slow_application_gets_only_the_latest_config() {
     let server = FakeServer::plain().await;
     let (_client, mut events) = builder(server.url("ws")).start().await.unwrap();
     let mut peer = server.accept().await;

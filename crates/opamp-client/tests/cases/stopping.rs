@@ -1,9 +1,9 @@
-//! Stopping: in good order where the server goes along, bounded where it does not.
+//! Shutdown: graceful when the server cooperates, and bounded when it does not.
 
 use std::time::{Duration, Instant};
 
 use opamp_client::{Event, Timing};
-use testkit::{FakeServer, opcode, soon};
+use testkit::{FakeServer, opcode, with_deadline};
 
 use crate::support::*;
 
@@ -20,38 +20,38 @@ async fn close_1_close_2_close_3_the_last_message_is_agent_disconnect_and_the_cl
     let close = peer.frame().await;
     assert_eq!((close.opcode, close.close_code()), (opcode::CLOSE, Some(1000)));
     peer.send_close(1000, "").await;
-    soon("the stop", stopped).await.unwrap();
+    with_deadline("the stop", stopped).await.unwrap();
     assert!(matches!(events.next().await, Some(Event::Disconnected { retry_in: None, .. })));
     assert_eq!(events.next().await, None);
 }
 
 #[tokio::test]
-async fn c4_a_stop_ends_although_the_server_never_answers_the_close() {
+async fn c4_stop_completes_without_a_close_reply() {
     let server = FakeServer::plain().await;
-    let timing = Timing { close: Duration::from_millis(50), ..quick() };
+    let timing = Timing { close: Duration::from_millis(50), ..fast_timing() };
     let (client, mut events) = builder(server.url("ws")).timing(timing).start().await.unwrap();
     let mut peer = server.accept().await;
     peer.upgrade().await;
     acknowledge(&mut peer).await;
     connected(&mut events).await;
-    let begun = Instant::now();
-    soon("the stop", client.stop()).await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
-    // Nothing of the client is left: its side of the connection is closed after what it had to say.
+    let started = Instant::now();
+    with_deadline("the stop", client.stop()).await;
+    assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
+    // The client has fully stopped: it closed its side of the connection after its final messages.
     assert!(peer.message().await.agent_disconnect.is_some());
     assert_eq!(peer.frame().await.opcode, opcode::CLOSE);
-    assert!(peer.ends().await);
+    assert!(peer.wait_for_close().await);
 }
 
 #[tokio::test]
 async fn c4_a_stop_can_be_called_while_an_event_is_handled_and_more_than_once() {
     let server = FakeServer::plain().await;
-    let timing = Timing { close: Duration::from_millis(50), ..quick() };
+    let timing = Timing { close: Duration::from_millis(50), ..fast_timing() };
     let (client, mut events) = builder(server.url("ws")).timing(timing).start().await.unwrap();
     let mut peer = server.accept().await;
     peer.upgrade().await;
     acknowledge(&mut peer).await;
-    let handled = soon("the end of the events", async {
+    let handled = with_deadline("the end of the events", async {
         let mut count = 0;
         while let Some(event) = events.next().await {
             if matches!(event, Event::Connected { .. }) {
@@ -66,7 +66,7 @@ async fn c4_a_stop_can_be_called_while_an_event_is_handled_and_more_than_once() 
 }
 
 #[tokio::test]
-async fn c4_a_stop_does_not_wait_for_a_server_that_is_not_there() {
+async fn c4_stop_does_not_wait_for_an_unreachable_server() {
     for scheme in ["ws", "http"] {
         let server = FakeServer::plain().await;
         let url = server.url(scheme);
@@ -74,11 +74,11 @@ async fn c4_a_stop_does_not_wait_for_a_server_that_is_not_there() {
         let timing = Timing {
             backoff_first: Duration::from_secs(60),
             backoff_max: Duration::from_secs(60),
-            ..quick()
+            ..fast_timing()
         };
         let (client, mut events) = builder(url).timing(timing).start().await.unwrap();
         disconnected(&mut events).await;
-        soon("the stop", client.stop()).await;
+        with_deadline("the stop", client.stop()).await;
     }
 }
 
@@ -91,11 +91,11 @@ async fn close_6_over_http_the_last_request_is_agent_disconnect() {
     connected(&mut events).await;
     let stopped = tokio::spawn(async move { client.stop().await });
     assert!(acknowledge_request(&mut peer).await.message().agent_disconnect.is_some());
-    soon("the stop", stopped).await.unwrap();
+    with_deadline("the stop", stopped).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_client_whose_handle_is_dropped_says_goodbye_too() {
+async fn dropping_the_client_sends_agent_disconnect() {
     let server = FakeServer::plain().await;
     let (client, _events) = builder(server.url("ws")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -106,7 +106,7 @@ async fn a_client_whose_handle_is_dropped_says_goodbye_too() {
 }
 
 #[tokio::test]
-async fn a_client_whose_events_are_not_wanted_goes_on() {
+async fn client_keeps_running_after_events_are_dropped() {
     let server = FakeServer::plain().await;
     let (client, events) = builder(server.url("ws")).start().await.unwrap();
     drop(events);

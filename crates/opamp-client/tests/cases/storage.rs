@@ -1,4 +1,4 @@
-//! What an agent keeps over a restart.
+//! Persistence of agent state across restarts.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -17,7 +17,7 @@ fn saved(byte: u8) -> Saved {
 }
 
 #[test]
-fn c38_the_state_file_is_replaced_as_a_whole_and_keeps_mode_0600() {
+fn c38_state_file_is_replaced_atomically_with_mode_0600() {
     let directory = tempfile::tempdir().unwrap();
     let mut storage = FileStorage::new(directory.path().join("made/on/demand"));
     assert_eq!(storage.load().unwrap(), None);
@@ -25,7 +25,7 @@ fn c38_the_state_file_is_replaced_as_a_whole_and_keeps_mode_0600() {
     let mode = |storage: &FileStorage| fs::metadata(storage.path()).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode(&storage), 0o600);
     let inode = fs::metadata(storage.path()).unwrap().ino();
-    // What a crash left behind, and a file that somebody opened up, change nothing.
+    // Neither a leftover file from a crash nor loosened permissions affect the result.
     let leftover = storage.path().with_extension("new");
     fs::write(&leftover, "half").unwrap();
     fs::set_permissions(&leftover, fs::Permissions::from_mode(0o666)).unwrap();
@@ -41,7 +41,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn what_is_stored_is_what_is_read(
+    fn saved_state_round_trips(
         uid in prop::array::uniform16(1u8..),
         hash in prop::collection::vec(any::<u8>(), 0..64),
         status in 0i32..4,
@@ -57,7 +57,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_file_is_an_error_and_never_another_agent(text in any::<String>()) {
+    fn corrupt_file_is_an_error_not_a_new_identity(text in any::<String>()) {
         let directory = tempfile::tempdir().unwrap();
         let mut storage = FileStorage::new(directory.path());
         fs::write(storage.path(), &text).unwrap();
@@ -66,12 +66,12 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_client_does_not_start_over_state_that_it_cannot_read() {
+async fn client_does_not_start_with_unreadable_state() {
     let directory = tempfile::tempdir().unwrap();
     let storage = FileStorage::new(directory.path());
     fs::write(storage.path(), "opamp-client-state 1\ninstance_uid 7\n").unwrap();
-    let refused = builder("ws://127.0.0.1:1").storage(storage).start().await;
-    let Err(BuildError::Storage(cause)) = refused else { panic!("the client started") };
+    let result = builder("ws://127.0.0.1:1").storage(storage).start().await;
+    let Err(BuildError::Storage(cause)) = result else { panic!("the client started") };
     assert!(cause.to_string().contains("instance_uid"), "{cause}");
 }
 
@@ -86,11 +86,11 @@ async fn uid_15_a_new_instance_uid_is_in_storage_before_it_is_used_and_after_a_r
     let message = peer.message().await;
     let new_instance_uid = Bytes::from_static(&[9; 16]);
     let identification = Some(AgentIdentification { new_instance_uid: new_instance_uid.clone() });
-    peer.push(&ServerToAgent { agent_identification: identification, ..answer_to(&message) }).await;
+    peer.push(&ServerToAgent { agent_identification: identification, ..ack_for(&message) }).await;
     client.set_health(health("renamed"));
     let mut next = peer.message().await;
     if next.instance_uid != new_instance_uid {
-        // The health was quicker than the server's message.
+        // The health report raced ahead of the server's message.
         client.set_health(health("renamed and changed"));
         next = peer.message().await;
     }

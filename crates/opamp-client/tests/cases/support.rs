@@ -1,13 +1,13 @@
-//! What all scripts need: a client with quick times, answers of a well-behaved server, and events by kind.
+//! Shared test helpers: a client with short timeouts, well-formed server responses, and event matchers.
 
 use std::time::Duration;
 
 use opamp_client::proto::wire::{self, AgentToServer, ComponentHealth, Message, ServerToAgent};
 use opamp_client::{Builder, Client, Event, Events, Timing};
-use testkit::{Peer, Request, soon};
+use testkit::{Peer, Request, with_deadline};
 
-/// Times that let a test see three attempts in a moment, and never decide by themselves.
-pub(crate) fn quick() -> Timing {
+/// Short backoffs so that retries are fast, and long timeouts so that they never decide a test.
+pub(crate) fn fast_timing() -> Timing {
     Timing {
         heartbeat: Duration::from_secs(3600),
         poll: Duration::from_secs(3600),
@@ -28,50 +28,50 @@ pub(crate) fn builder(url: impl Into<String>) -> Builder {
         .health(health("starting"))
         .effective_config(wire::AgentConfigMap::default())
         .accept_remote_config()
-        .timing(quick())
+        .timing(fast_timing())
 }
 
 pub(crate) fn health(status: &str) -> ComponentHealth {
     ComponentHealth { healthy: true, status: status.to_owned(), ..ComponentHealth::default() }
 }
 
-/// What a good server says when it has nothing to say.
-pub(crate) fn answer_to(message: &AgentToServer) -> ServerToAgent {
+/// A plain acknowledgement of `message`.
+pub(crate) fn ack_for(message: &AgentToServer) -> ServerToAgent {
     ServerToAgent { instance_uid: message.instance_uid.clone(), capabilities: 7, ..ServerToAgent::default() }
 }
 
 pub(crate) fn full_state_for(message: &AgentToServer) -> ServerToAgent {
-    ServerToAgent { flags: wire::ServerToAgentFlags::ReportFullState as u64, ..answer_to(message) }
+    ServerToAgent { flags: wire::ServerToAgentFlags::ReportFullState as u64, ..ack_for(message) }
 }
 
-/// Whether everything that the builder of this module describes is in the message.
+/// Whether the message contains every part that `builder` sets.
 pub(crate) fn is_full(message: &AgentToServer) -> bool {
     message.agent_description.is_some() && message.health.is_some() && message.effective_config.is_some()
 }
 
-/// Takes the next message on a WebSocket and acknowledges it.
+/// Receives the next WebSocket message and acknowledges it.
 pub(crate) async fn acknowledge(peer: &mut Peer) -> AgentToServer {
     let message = peer.message().await;
-    peer.push(&answer_to(&message)).await;
+    peer.push(&ack_for(&message)).await;
     message
 }
 
-/// Takes the next request and acknowledges it.
+/// Receives the next HTTP request and acknowledges it.
 pub(crate) async fn acknowledge_request(peer: &mut Peer) -> Request {
     let request = peer.request().await;
-    peer.answer(&answer_to(&request.message())).await;
+    peer.respond_with_message(&ack_for(&request.message())).await;
     request
 }
 
-/// Waits for an event, over others.
-pub(crate) async fn event<T>(events: &mut Events, what: &str, pick: impl Fn(Event) -> Option<T>) -> T {
-    soon(what, async {
+/// Waits for the first event that `pick` accepts, skipping others.
+pub(crate) async fn event<T>(events: &mut Events, description: &str, pick: impl Fn(Event) -> Option<T>) -> T {
+    with_deadline(description, async {
         while let Some(event) = events.next().await {
             if let Some(picked) = pick(event) {
                 return picked;
             }
         }
-        panic!("the client ended without: {what}")
+        panic!("the client ended without: {description}")
     })
     .await
 }

@@ -1,4 +1,4 @@
-//! TLS: verified by default, and every classic mistake has its own words.
+//! TLS: verification is on by default, and each common misconfiguration has its own error message.
 
 use opamp_client::{SpkiPin, Tls};
 use testkit::certificates::self_signed;
@@ -6,9 +6,9 @@ use testkit::{Authority, FakeServer};
 
 use crate::support::*;
 
-async fn reason_against(server: &FakeServer, url: String, tls: Tls) -> String {
+async fn handshake_error(server: &FakeServer, url: String, tls: Tls) -> String {
     let (_client, mut events) = builder(url).tls(tls).start().await.unwrap();
-    // An attempt of an earlier client may still wait in front of this one's.
+    // An earlier client's attempt may still be queued ahead of this one's.
     let refusing = async {
         loop {
             assert!(server.handshake().await.is_err(), "nothing may be sent to a server that is not trusted");
@@ -40,22 +40,22 @@ fn trusting(authority: &Authority) -> Tls {
 async fn c27_a_self_signed_certificate_is_not_accepted_on_either_transport() {
     let server = FakeServer::tls(self_signed(&["127.0.0.1"])).await;
     for scheme in ["wss", "https"] {
-        let reason = reason_against(&server, server.url(scheme), Tls::new()).await;
+        let reason = handshake_error(&server, server.url(scheme), Tls::new()).await;
         assert!(reason.contains("is not trusted"), "{reason}");
     }
 }
 
 #[tokio::test]
-async fn c27_an_unknown_authority_is_named_with_what_to_do() {
+async fn c27_unknown_ca_error_names_the_issuer_and_the_fix() {
     let authority = Authority::new("Muster test CA");
     let server = FakeServer::tls(authority.server_config(&["127.0.0.1"])).await;
-    let reason = reason_against(&server, server.url("wss"), Tls::new()).await;
+    let reason = handshake_error(&server, server.url("wss"), Tls::new()).await;
     assert!(reason.contains("was issued by \"CN=Muster test CA\", which is not trusted"), "{reason}");
     assert!(reason.contains("additional certificate authority"), "{reason}");
 }
 
 #[tokio::test]
-async fn a_given_authority_is_trusted_on_both_transports() {
+async fn extra_ca_is_trusted_on_both_transports() {
     let authority = Authority::new("test");
     let server = FakeServer::tls(authority.server_config(&["127.0.0.1"])).await;
     connects(&server, "wss", "127.0.0.1", trusting(&authority)).await;
@@ -63,49 +63,49 @@ async fn a_given_authority_is_trusted_on_both_transports() {
 }
 
 #[tokio::test]
-async fn a_certificate_for_another_name_is_called_that() {
+async fn name_mismatch_is_reported() {
     let authority = Authority::new("test");
     let server = FakeServer::tls(authority.server_config(&["other.example"])).await;
-    let reason = reason_against(&server, server.url("https"), trusting(&authority)).await;
+    let reason = handshake_error(&server, server.url("https"), trusting(&authority)).await;
     assert!(reason.contains("is not valid for the name \"127.0.0.1\""), "{reason}");
 }
 
 #[tokio::test]
-async fn a_pinned_authority_is_trusted_and_no_other() {
+async fn only_the_pinned_ca_is_trusted() {
     let (authority, other) = (Authority::new("test"), Authority::new("test"));
     let server = FakeServer::tls(authority.server_config(&["localhost", "127.0.0.1"])).await;
     let pin: SpkiPin = SpkiPin::of_certificate(&authority.der()).unwrap().to_string().parse().unwrap();
     connects(&server, "wss", "127.0.0.1", Tls::new().with_pin(pin)).await;
 
     let wrong = SpkiPin::of_certificate(&other.der()).unwrap();
-    let reason = reason_against(&server, server.url("wss"), Tls::new().with_pin(wrong)).await;
+    let reason = handshake_error(&server, server.url("wss"), Tls::new().with_pin(wrong)).await;
     assert!(reason.contains("matches a pinned key"), "{reason}");
 
-    // The right key does not make up for a wrong name.
+    // A matching pin does not excuse a name mismatch.
     let server = FakeServer::tls(authority.server_config(&["other.example"])).await;
-    let reason = reason_against(&server, server.url("wss"), Tls::new().with_pin(pin)).await;
+    let reason = handshake_error(&server, server.url("wss"), Tls::new().with_pin(pin)).await;
     assert!(reason.contains("is not valid for the name"), "{reason}");
 }
 
 #[tokio::test]
-async fn checks_can_be_switched_off_on_purpose() {
+async fn verification_can_be_disabled_explicitly() {
     let server = FakeServer::tls(self_signed(&["other.example"])).await;
     connects(&server, "wss", "127.0.0.1", Tls::new().danger_accept_any_certificate()).await;
 }
 
 #[tokio::test]
-async fn c11_two_clients_do_not_share_what_they_trust() {
+async fn c11_clients_do_not_share_trust_roots() {
     let (one, two) = (Authority::new("one"), Authority::new("two"));
     let first = FakeServer::tls(one.server_config(&["127.0.0.1"])).await;
     let second = FakeServer::tls(two.server_config(&["127.0.0.1"])).await;
     connects(&first, "https", "127.0.0.1", trusting(&one)).await;
-    let reason = reason_against(&second, second.url("https"), trusting(&one)).await;
+    let reason = handshake_error(&second, second.url("https"), trusting(&one)).await;
     assert!(reason.contains("\"CN=two\""), "{reason}");
     connects(&second, "https", "127.0.0.1", trusting(&two)).await;
 }
 
 #[tokio::test]
-async fn an_agent_can_show_a_certificate_of_its_own() {
+async fn client_certificate_is_presented() {
     let authority = Authority::new("test");
     let config = authority.server_config_for_clients(&["127.0.0.1"]);
     let server = FakeServer::tls(config).await;
@@ -119,7 +119,7 @@ async fn an_agent_can_show_a_certificate_of_its_own() {
 }
 
 #[tokio::test]
-async fn tls_on_a_plain_port_is_called_that() {
+async fn tls_to_a_plain_port_is_reported() {
     for (scheme, plain) in [("wss", "ws://"), ("https", "http://")] {
         let server = FakeServer::plain().await;
         let (_client, mut events) = builder(server.url(scheme)).start().await.unwrap();
@@ -135,7 +135,7 @@ async fn tls_on_a_plain_port_is_called_that() {
 }
 
 #[tokio::test]
-async fn plain_text_on_a_tls_port_is_called_that() {
+async fn plain_text_to_a_tls_port_is_reported() {
     let authority = Authority::new("test");
     for (scheme, tls) in [("ws", "use wss://"), ("http", "use https://")] {
         let server = FakeServer::tls(authority.server_config(&["127.0.0.1"])).await;

@@ -51,7 +51,7 @@ async fn c13_a_text_frame_is_answered_with_close_1003_and_a_new_connection_follo
     peer.upgrade().await;
     let message = acknowledge(&mut peer).await;
     connected(&mut events).await;
-    peer.send_frame(opcode::TEXT, &encoded(&answer_to(&message))).await;
+    peer.send_frame(opcode::TEXT, &encoded(&ack_for(&message))).await;
     let close = peer.frame().await;
     assert_eq!((close.opcode, close.close_code()), (opcode::CLOSE, Some(1003)));
     peer.send_close(1003, "").await;
@@ -61,7 +61,7 @@ async fn c13_a_text_frame_is_answered_with_close_1003_and_a_new_connection_follo
 }
 
 #[tokio::test]
-async fn c22_a_peer_that_falls_silent_without_a_word_is_noticed() {
+async fn c22_unresponsive_peer_is_detected() {
     let server = FakeServer::plain().await;
     let quick_pings = builder(server.url("ws")).keep_alive(Duration::from_millis(50));
     let (_client, mut events) = quick_pings.start().await.unwrap();
@@ -93,7 +93,7 @@ async fn c22_a_peer_that_answers_pings_stays_connected() {
 }
 
 #[tokio::test]
-async fn the_servers_ping_is_answered_while_it_waits_for_the_first_answer() {
+async fn ping_is_answered_before_the_first_response() {
     let server = FakeServer::plain().await;
     let (_client, _events) = builder(server.url("ws")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -122,7 +122,7 @@ async fn c26_c27_a_message_over_the_limit_is_refused_with_close_1009() {
 }
 
 #[tokio::test]
-async fn c30_an_oversized_push_while_messages_go_out_leaves_every_frame_whole() {
+async fn c30_oversized_push_during_writes_does_not_corrupt_frames() {
     let server = FakeServer::plain().await;
     let limited = builder(server.url("ws")).max_message(MessageLimit::try_new(1000).unwrap());
     let (client, _events) = limited.start().await.unwrap();
@@ -150,20 +150,20 @@ async fn c30_an_oversized_push_while_messages_go_out_leaves_every_frame_whole() 
 }
 
 #[tokio::test]
-async fn c21_a_handshake_without_an_answer_ends_and_is_tried_again() {
+async fn c21_handshake_times_out_and_is_retried() {
     let server = FakeServer::plain().await;
-    let timing = Timing { connect: Duration::from_millis(100), ..quick() };
+    let timing = Timing { connect: Duration::from_millis(100), ..fast_timing() };
     let (_client, mut events) = builder(server.url("ws")).timing(timing).start().await.unwrap();
     let mut hung = server.accept().await;
     hung.request().await;
     let (reason, _) = disconnected(&mut events).await;
     assert!(reason.contains("could not establish a connection"), "{reason}");
-    assert!(hung.ends().await);
+    assert!(hung.wait_for_close().await);
     server.accept().await.request().await;
 }
 
 #[tokio::test]
-async fn a_handshake_with_a_wrong_answer_is_no_connection() {
+async fn wrong_accept_key_fails_the_handshake() {
     let server = FakeServer::plain().await;
     let (_client, mut events) = builder(server.url("ws")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -175,7 +175,7 @@ async fn a_handshake_with_a_wrong_answer_is_no_connection() {
 }
 
 #[tokio::test]
-async fn dup_1_throttle_2_unavailable_ends_with_goodbye_close_and_only_then_a_new_connection() {
+async fn dup_1_throttle_2_unavailable_disconnects_and_closes_before_reconnecting() {
     let server = FakeServer::plain().await;
     let (_client, mut events) = builder(server.url("ws")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -189,12 +189,12 @@ async fn dup_1_throttle_2_unavailable_ends_with_goodbye_close_and_only_then_a_ne
     assert_eq!((close.opcode, close.close_code()), (opcode::CLOSE, Some(1000)));
     assert!(!server.has_waiting().await);
     peer.send_close(1000, "").await;
-    assert!(peer.ends().await);
+    assert!(peer.wait_for_close().await);
     server.accept().await.upgrade().await;
 }
 
 #[tokio::test]
-async fn the_servers_close_is_answered_and_its_reason_is_told() {
+async fn server_close_is_acknowledged_and_its_reason_reported() {
     let server = FakeServer::plain().await;
     let (_client, mut events) = builder(server.url("ws")).start().await.unwrap();
     let mut peer = server.accept().await;
@@ -203,7 +203,7 @@ async fn the_servers_close_is_answered_and_its_reason_is_told() {
     connected(&mut events).await;
     peer.send_close(1001, "restarting").await;
     assert_eq!(peer.frame().await.opcode, opcode::CLOSE);
-    assert!(peer.ends().await);
+    assert!(peer.wait_for_close().await);
     let (reason, _) = disconnected(&mut events).await;
     assert_eq!(reason, "the server closed the connection with code 1001: restarting");
 }

@@ -77,7 +77,7 @@ impl AgentSession {
             return;
         }
         if self.capabilities.value.has(Bit::AcceptsPackages) {
-            self.wanted.repeat.insert(crate::Part::PackageStatuses);
+            self.resend.repeat.insert(crate::Part::PackageStatuses);
             self.actions.push_back(Action::SyncPackages(offer));
         } else {
             self.event(Event::Ignored { reason: "package offer without AcceptsPackages".to_owned() });

@@ -1,5 +1,5 @@
-//! Pauses between attempts: doubling from the first to the longest, each drawn from zero to that length
-//! ("full jitter"), so that a fleet that lost its server does not come back in step (ESTAB-5, `C33`).
+//! Exponential backoff with full jitter, so that a fleet that lost its server does not reconnect in lockstep (ESTAB-5,
+//! `C33`).
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use backoff::Exponential;
 pub(super) struct Backoff {
     ceiling: Exponential,
     failures: u32,
-    /// Whether the one attempt without a pause has been used (ESTAB-7).
-    instant_used: bool,
+    /// Whether the one immediate retry has been used (ESTAB-7).
+    immediate_used: bool,
     rng: fastrand::Rng,
 }
 
@@ -19,12 +19,12 @@ impl Backoff {
         Self {
             ceiling: Exponential::new(first, max),
             failures: 0,
-            instant_used: false,
+            immediate_used: false,
             rng: fastrand::Rng::with_seed(seed),
         }
     }
 
-    /// The pause after one more failure.
+    /// Records a failure and returns the next delay.
     pub(super) fn next(&mut self) -> Duration {
         let ceiling = self.ceiling.delay(self.failures);
         self.failures = self.failures.saturating_add(1);
@@ -32,14 +32,14 @@ impl Backoff {
         Duration::from_millis(self.rng.u64(0..=millis))
     }
 
-    /// The server is well: the next failure is the first one again.
+    /// Resets the backoff once the server is healthy.
     pub(super) fn reset(&mut self) {
         self.failures = 0;
-        self.instant_used = false;
+        self.immediate_used = false;
     }
 
-    /// Whether the next attempt may start without a pause: once, until the server is known to be well again.
-    pub(super) fn take_instant(&mut self) -> bool {
-        !std::mem::replace(&mut self.instant_used, true)
+    /// Whether the next attempt may start immediately. True only once until the next reset.
+    pub(super) fn take_immediate(&mut self) -> bool {
+        !std::mem::replace(&mut self.immediate_used, true)
     }
 }

@@ -1,4 +1,4 @@
-//! Writes an AgentToServer: which fields go in, and what the server is taken to know afterwards.
+//! Encodes an AgentToServer message: selects the fields to send and marks them as reported.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -10,14 +10,14 @@ use crate::raw::{Part, PartSet};
 use crate::uid::InstanceUid;
 use crate::wire::{AgentCapabilities as Bit, AgentToServerFlags, ServerCapabilities as ServerBit};
 
-/// A message ready to travel.
+/// An encoded message, ready to send.
 #[derive(Debug, Clone)]
-pub(super) struct Composed {
+pub(super) struct EncodedMessage {
     instance_uid: InstanceUid,
     payload: Bytes,
 }
 
-impl Composed {
+impl EncodedMessage {
     pub(super) fn send(&self) -> Output {
         Output::Send { instance_uid: self.instance_uid, payload: self.payload.clone() }
     }
@@ -25,42 +25,42 @@ impl Composed {
 
 /// Whether this is the last message before the connection ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Farewell {
+pub(super) enum Disconnect {
     No,
     /// With `agent_disconnect` set (CLOSE-1).
     Yes,
 }
 
 impl AgentSession {
-    /// The parts that may be sent at all: the agent promised them (CAP-17 and its kin, `C14`), and a server
-    /// that has said what it can do can use them (INTEROP-3).
+    /// Whether a part may be sent: the agent must have declared the capability (CAP-17 and related, `C14`), and a
+    /// server that has reported its capabilities must accept it (INTEROP-3).
     pub(super) fn allowed(&self, part: Part) -> bool {
         let server_lacks = |bit| !self.server.is_unspecified() && !self.server.has(bit);
-        let promised = |bit| self.capabilities.value.has(bit);
+        let declared = |bit| self.capabilities.value.has(bit);
         match part {
             Part::Description | Part::CustomCapabilities => true,
-            Part::Health => promised(Bit::ReportsHealth),
+            Part::Health => declared(Bit::ReportsHealth),
             Part::EffectiveConfig => {
-                promised(Bit::ReportsEffectiveConfig) && !server_lacks(ServerBit::AcceptsEffectiveConfig)
+                declared(Bit::ReportsEffectiveConfig) && !server_lacks(ServerBit::AcceptsEffectiveConfig)
             }
-            Part::RemoteConfigStatus => promised(Bit::ReportsRemoteConfig),
+            Part::RemoteConfigStatus => declared(Bit::ReportsRemoteConfig),
             Part::PackageStatuses => {
-                promised(Bit::ReportsPackageStatuses) && !server_lacks(ServerBit::AcceptsPackagesStatus)
+                declared(Bit::ReportsPackageStatuses) && !server_lacks(ServerBit::AcceptsPackagesStatus)
             }
-            Part::AvailableComponents => promised(Bit::ReportsAvailableComponents),
-            Part::ConnectionSettingsStatus => promised(Bit::ReportsConnectionSettingsStatus),
+            Part::AvailableComponents => declared(Bit::ReportsAvailableComponents),
+            Part::ConnectionSettingsStatus => declared(Bit::ReportsConnectionSettingsStatus),
         }
     }
 
     /// The parts that the next message carries.
     fn due(&self) -> PartSet {
-        let candidates = if self.wanted.full { self.parts.present() } else { self.parts.changed() };
+        let candidates = if self.resend.full { self.parts.present() } else { self.parts.changed() };
         candidates.iter().filter(|part| self.allowed(*part)).collect()
     }
 
-    /// Whether a message has to go out although no poll and no heartbeat is due.
-    pub(super) fn has_news(&self) -> bool {
-        self.wanted.full
+    /// Whether a message must be sent even if no poll or heartbeat is due.
+    pub(super) fn has_pending_changes(&self) -> bool {
+        self.resend.full
             || self.components_due()
             || self.capabilities.changed
             || !self.due().is_empty()
@@ -69,11 +69,11 @@ impl AgentSession {
     }
 
     fn components_due(&self) -> bool {
-        self.wanted.components && self.allowed(Part::AvailableComponents) && self.parts.components().is_some()
+        self.resend.components && self.allowed(Part::AvailableComponents) && self.parts.components().is_some()
     }
 
-    /// Takes the next sequence number and everything that is due.
-    pub(super) fn compose(&mut self, now: Moment, farewell: Farewell) -> Composed {
+    /// Encodes everything that is due, using the next sequence number.
+    pub(super) fn compose(&mut self, now: Moment, disconnect: Disconnect) -> EncodedMessage {
         let mut buffer = BytesMut::with_capacity(256);
         if self.transport == Transport::WebSocket {
             buffer.put_u8(0);
@@ -83,7 +83,7 @@ impl AgentSession {
         if full_components {
             due.insert(Part::AvailableComponents);
         }
-        due = due.union(self.wanted.repeat.iter().filter(|part| self.allowed(*part)).collect());
+        due = due.union(self.resend.repeat.iter().filter(|part| self.allowed(*part)).collect());
         put_bytes(&mut buffer, 1, self.identity.uid.as_bytes());
         put_number(&mut buffer, 2, self.sequence);
         self.put_part(&mut buffer, due, Part::Description);
@@ -91,13 +91,13 @@ impl AgentSession {
         for part in [Part::Health, Part::EffectiveConfig, Part::RemoteConfigStatus, Part::PackageStatuses] {
             self.put_part(&mut buffer, due, part);
         }
-        if farewell == Farewell::Yes {
+        if disconnect == Disconnect::Yes {
             put_bytes(&mut buffer, 9, &[]);
         }
         if self.identity.request {
             put_number(&mut buffer, 10, AgentToServerFlags::RequestInstanceUid as u64);
         }
-        if farewell == Farewell::No
+        if disconnect == Disconnect::No
             && let Some(request) = self.take_csr()
         {
             put_bytes(&mut buffer, 11, &request.encode_to_vec());
@@ -113,8 +113,8 @@ impl AgentSession {
             _ => self.put_part(&mut buffer, due, Part::AvailableComponents),
         }
         self.put_part(&mut buffer, due, Part::ConnectionSettingsStatus);
-        self.note_sent(now, due);
-        Composed { instance_uid: self.identity.uid, payload: buffer.freeze() }
+        self.mark_sent(now, due);
+        EncodedMessage { instance_uid: self.identity.uid, payload: buffer.freeze() }
     }
 
     fn put_part(&self, buffer: &mut BytesMut, due: PartSet, part: Part) {
@@ -123,13 +123,13 @@ impl AgentSession {
         }
     }
 
-    fn note_sent(&mut self, now: Moment, sent: PartSet) {
+    fn mark_sent(&mut self, now: Moment, sent: PartSet) {
         for part in sent.iter() {
             self.parts.mark_reported(part);
         }
         self.unconfirmed = self.unconfirmed.union(sent);
         self.capabilities.changed = false;
-        self.wanted = super::Wanted::default();
+        self.resend = super::Resend::default();
         self.sequence += 1;
         self.last_sent = now;
     }

@@ -1,5 +1,5 @@
-//! The remote configuration that was received last and what became of it (RCFG-3 to RCFG-9). It applies
-//! nothing: the application does, and says how it went.
+//! Tracks the last remote configuration and its status (RCFG-3 to RCFG-9). The application applies the configuration
+//! and reports the outcome.
 
 use bytes::Bytes;
 
@@ -7,44 +7,44 @@ use super::{AgentSession, Event, Output, SavedConfig};
 use crate::hash::config_hash;
 use crate::wire::{self, AgentCapabilities as Bit, RemoteConfigStatuses};
 
-/// How applying a remote configuration went.
+/// The outcome of applying a remote configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigOutcome {
-    /// The agent runs on it (RCFG-3).
+    /// The configuration is in effect (RCFG-3).
     Applied,
-    /// It does not; the text is for the operator (RCFG-5, RCFG-9).
+    /// The configuration could not be applied. The message is for the operator (RCFG-5, RCFG-9).
     Failed(String),
 }
 
-/// A configuration that ended this many processes while it was applied is not asked for again.
+/// A configuration is not requested again after the process has exited this many times while applying it.
 const MAX_INTERRUPTIONS: u32 = 2;
 
-/// Longest error text that travels, in bytes: an operator reads it, and a thousand lines help nobody.
-const MAX_ERROR: usize = 4096;
+/// Maximum length of a reported error message in bytes, to keep it readable for operators.
+const MAX_ERROR_BYTES: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct RemoteConfig {
     last: Option<SavedConfig>,
-    /// What tells one configuration from the next: the server's hash, or the content's where it sent none.
+    /// Identifies the configuration: the server's hash, or a content hash if the server sent none.
     identity: Option<Bytes>,
-    /// The hash that earlier processes did not survive, and how many of them.
+    /// Hash of the configuration that earlier processes exited while applying, and how many did.
     interrupted: Option<(Bytes, u32)>,
 }
 
 impl RemoteConfig {
-    /// Takes up where an earlier process ended. The status, if there is one, belongs into the first report.
+    /// Resumes from persisted state. The returned status, if any, belongs in the first report.
     ///
-    /// A process that ended while it applied a configuration cannot know how far it came. It reports no hash,
-    /// so that the server offers the configuration once more; after two such ends it reports FAILED instead,
-    /// because a configuration that kills the agent would otherwise come back for ever.
+    /// If the process exited while applying a configuration, its progress is unknown. The agent then reports no hash,
+    /// so that the server offers the configuration again. After two such exits it reports FAILED instead, because a
+    /// configuration that kills the agent would otherwise be retried forever.
     pub(super) fn resume(saved: Option<SavedConfig>) -> (Self, Option<wire::RemoteConfigStatus>) {
         let Some(mut saved) = saved else { return (Self::default(), None) };
         if saved.status == RemoteConfigStatuses::Applying {
             saved.interruptions += 1;
             if saved.interruptions < MAX_INTERRUPTIONS {
                 let interrupted = Some((saved.hash, saved.interruptions));
-                let asking = wire::RemoteConfigStatus::default();
-                return (Self { interrupted, ..Self::default() }, Some(asking));
+                let unset = wire::RemoteConfigStatus::default();
+                return (Self { interrupted, ..Self::default() }, Some(unset));
             }
             saved.status = RemoteConfigStatuses::Failed;
             saved.error =
@@ -75,9 +75,9 @@ fn status_message(saved: &SavedConfig) -> wire::RemoteConfigStatus {
 }
 
 impl AgentSession {
-    /// An offer of the server. The one that we have already is no news (STAT-12), but a server that offers it does
-    /// not know that we have it: the next message repeats the status. It is not hurried, because some servers
-    /// offer with every answer.
+    /// Handles a remote configuration offer. A repeated offer is not applied again (STAT-12), but it shows that the
+    /// server lacks our status, so the next message repeats it. It does not trigger a message, because some servers
+    /// include the offer in every response.
     pub(super) fn offered_config(&mut self, offer: wire::AgentRemoteConfig) {
         if !self.capabilities.value.has(Bit::AcceptsRemoteConfig) {
             let reason =
@@ -90,7 +90,7 @@ impl AgentSession {
             _ => hash.clone(),
         };
         if self.config.identity.as_ref() == Some(&identity) {
-            self.wanted.repeat.insert(crate::Part::RemoteConfigStatus);
+            self.resend.repeat.insert(crate::Part::RemoteConfigStatus);
             return;
         }
         self.config.identity = Some(identity);
@@ -109,12 +109,12 @@ impl AgentSession {
         self.outputs.push_back(Output::ApplyConfig { hash, config });
     }
 
-    /// The application's word on it. About a configuration that was superseded there is nothing to report.
+    /// Records the application's outcome. Outcomes for superseded configurations are ignored.
     pub(super) fn config_applied(&mut self, hash: &Bytes, outcome: ConfigOutcome) {
         let Some(last) = self.config.last.as_ref().filter(|last| last.hash == *hash) else { return };
         let (status, error) = match outcome {
             ConfigOutcome::Applied => (RemoteConfigStatuses::Applied, String::new()),
-            ConfigOutcome::Failed(error) => (RemoteConfigStatuses::Failed, cut(error)),
+            ConfigOutcome::Failed(error) => (RemoteConfigStatuses::Failed, truncate_error(error)),
         };
         let next = SavedConfig { hash: hash.clone(), status, error, interruptions: 0 };
         if *last != next {
@@ -129,9 +129,9 @@ impl AgentSession {
     }
 }
 
-pub(super) fn cut(mut text: String) -> String {
-    if text.len() > MAX_ERROR {
-        text.truncate(text.floor_char_boundary(MAX_ERROR));
+pub(super) fn truncate_error(mut text: String) -> String {
+    if text.len() > MAX_ERROR_BYTES {
+        text.truncate(text.floor_char_boundary(MAX_ERROR_BYTES));
     }
     text
 }

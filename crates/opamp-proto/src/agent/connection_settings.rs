@@ -21,8 +21,8 @@ use crate::{Moment, Part};
 
 /// Attempts with a candidate before transient failures revert it.
 const MAX_ATTEMPTS: u32 = 3;
-/// A candidate whose server asks for a longer pause is reverted instead.
-const MAX_TRIAL_PAUSE: Duration = Duration::from_secs(300);
+/// A candidate is reverted if its server asks for a longer retry delay.
+const MAX_TRIAL_DELAY: Duration = Duration::from_secs(300);
 /// Offers that wait for the current one. They are partial, so a later one does not replace an earlier one.
 const MAX_QUEUED: usize = 8;
 /// Largest encoded size of the merged settings.
@@ -148,7 +148,7 @@ impl AgentSession {
             hash.clone()
         };
         if id == self.connection.state.offer_id {
-            self.wanted.repeat.insert(Part::ConnectionSettingsStatus);
+            self.resend.repeat.insert(Part::ConnectionSettingsStatus);
             return;
         }
         self.connection.state.offer_id = id;
@@ -210,14 +210,14 @@ impl AgentSession {
         // It may be another server, on another transport.
         self.transport = self.connection.transport();
         self.unanswered = None;
-        self.wanted.full = true;
+        self.resend.full = true;
         self.backoff.reset();
     }
 
-    /// Counts a failed attempt against the candidate, if one is on trial. Returns the pause before the next attempt.
-    pub(super) fn trial_failed(&mut self, failure: &Failure, pause: Duration) -> Duration {
+    /// Counts a failed attempt against the candidate, if one is being tried. Returns the delay before the next attempt.
+    pub(super) fn trial_failed(&mut self, failure: &Failure, delay: Duration) -> Duration {
         let (Phase::Trying { failures }, None) = (&mut self.connection.phase, self.stopping) else {
-            return self.alternate_with_local(failure, pause);
+            return self.alternate_with_local(failure, delay);
         };
         *failures += 1;
         let transient = match failure {
@@ -226,8 +226,8 @@ impl AgentSession {
             Failure::Status { code, .. } => matches!(code, 408 | 429 | 500..),
             Failure::Protocol(_) => false,
         };
-        if transient && *failures < MAX_ATTEMPTS && pause <= MAX_TRIAL_PAUSE {
-            return pause;
+        if transient && *failures < MAX_ATTEMPTS && delay <= MAX_TRIAL_DELAY {
+            return delay;
         }
         self.connection.revert_pending = true;
         self.resolve_candidate(Err(format!("cannot connect with the offered settings: {failure}")));
@@ -236,13 +236,13 @@ impl AgentSession {
 
     /// Restarting an agent with a new local token must recover it from revoked stored credentials. Only a 401 or 403
     /// triggers this: anyone on the path could cause a network or TLS error to bring back older trust settings.
-    fn alternate_with_local(&mut self, failure: &Failure, pause: Duration) -> Duration {
+    fn alternate_with_local(&mut self, failure: &Failure, delay: Duration) -> Duration {
         let connection = &mut self.connection;
         match (connection.phase, failure) {
             (Phase::TryingLocal, _) => {
                 connection.phase = Phase::Idle;
                 connection.revert_pending = true;
-                pause.max(self.timing.throttle_min)
+                delay.max(self.timing.throttle_min)
             }
             (Phase::Idle, Failure::Status { code: 401 | 403, .. })
                 if !connection.was_online
@@ -251,7 +251,7 @@ impl AgentSession {
                 connection.phase = Phase::TryingLocal;
                 Duration::ZERO
             }
-            _ => pause,
+            _ => delay,
         }
     }
 
@@ -263,7 +263,9 @@ impl AgentSession {
         self.offered_heartbeat = None;
         // An empty status makes the server offer its settings again.
         let state = &mut self.connection.state;
-        (state.accepted.opamp, state.status, state.offer_id) = (None, None, Bytes::new());
+        state.accepted.opamp = None;
+        state.status = None;
+        state.offer_id = Bytes::new();
         self.parts.set(Status::ConnectionSettingsStatus(wire::ConnectionSettingsStatus::default()));
         self.persist_connection();
         self.actions.push_back(Action::SettingsReset);
@@ -297,7 +299,7 @@ impl AgentSession {
         let status = wire::ConnectionSettingsStatus {
             last_connection_settings_hash: hash,
             status: outcome.into(),
-            error_message: super::config::cut(error),
+            error_message: super::config::truncate_error(error),
         };
         self.parts.set(Status::ConnectionSettingsStatus(status.clone()));
         self.connection.state.status = Some(status.clone());

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use prost::Message;
 
-use super::inbox::line;
+use super::inbox::single_line;
 use super::{Action, AgentSession, Event};
 use crate::wire::{CustomCapabilities, CustomMessage};
 use crate::{Moment, Part};
@@ -100,7 +100,7 @@ impl AgentSession {
         match self.check_custom(&message) {
             Ok(()) => self.actions.push_back(Action::CustomMessage(message)),
             Err(error) => {
-                let reason = format!("custom message for {:?}: {error}", line(&message.capability));
+                let reason = format!("custom message for {:?}: {error}", single_line(&message.capability));
                 self.event(Event::Ignored { reason });
             }
         }

@@ -1,11 +1,11 @@
-//! Reads what the server sends. Each field that the agent understands and has the capability for is acted on;
-//! the rest is left out (CAP-6).
+//! Handles messages from the server. Fields that the agent does not understand or has no capability for are ignored
+//! (CAP-6).
 
 use std::time::Duration;
 
 use prost::Message;
 
-use super::link::Answer;
+use super::link::ResponseOutcome;
 use super::{AgentSession, Event, Transport};
 use crate::capabilities::ServerCapabilities;
 use crate::moment::Moment;
@@ -16,13 +16,13 @@ use crate::wire::{
 };
 
 impl AgentSession {
-    /// A payload from the server.
+    /// Handles a payload from the server.
     pub(super) fn received(&mut self, now: Moment, payload: &[u8]) {
-        if !self.link.listens() {
-            return self.farewell_answered(now);
+        if !self.link.accepts_messages() {
+            return self.handle_disconnect_response(now);
         }
         match self.decode(payload) {
-            // Ambiguity 16: one bad frame says nothing about the next.
+            // Ambiguity 16: a malformed frame does not invalidate the connection.
             Err(reason) => match self.transport {
                 Transport::WebSocket => self.event(Event::Ignored { reason }),
                 Transport::Http => self.failed(now, &super::Failure::Protocol(reason)),
@@ -30,12 +30,12 @@ impl AgentSession {
             Ok(message) if !self.is_for_us(&message) => {
                 let reason = "a message was addressed to another instance_uid".to_owned();
                 self.event(Event::Ignored { reason });
-                // On HTTP it is the only answer that this request gets.
+                // Over HTTP, this is the only response that the request will get.
                 if self.transport == Transport::Http {
-                    self.answered(now, &Answer::Accepted);
+                    self.handle_response(now, &ResponseOutcome::Accepted);
                 }
             }
-            Ok(message) => self.take(now, message),
+            Ok(message) => self.handle_message(now, message),
         }
     }
 
@@ -44,10 +44,11 @@ impl AgentSession {
             Transport::WebSocket => crate::frame::data(payload).map_err(|error| error.to_string())?,
             Transport::Http => payload,
         };
-        ServerToAgent::decode(data).map_err(|error| line(&format!("ServerToAgent is malformed: {error}")))
+        ServerToAgent::decode(data)
+            .map_err(|error| single_line(&format!("ServerToAgent is malformed: {error}")))
     }
 
-    /// UID-13. An empty value is taken as ours, because we are the only agent here (Ambiguity 19).
+    /// UID-13. An empty value counts as ours, because this is the only agent on the connection (Ambiguity 19).
     fn is_for_us(&self, message: &ServerToAgent) -> bool {
         let uid = message.instance_uid.as_ref();
         let previous = self.identity.previous.as_ref();
@@ -56,23 +57,23 @@ impl AgentSession {
             || previous.is_some_and(|old| uid == old.as_bytes())
     }
 
-    fn take(&mut self, now: Moment, message: ServerToAgent) {
+    fn handle_message(&mut self, now: Moment, message: ServerToAgent) {
         if message.capabilities != 0 {
             self.server = ServerCapabilities::from_bits(message.capabilities);
         }
-        let answer = match &message.error_response {
-            Some(error) => self.refused(error),
-            None => Answer::Accepted,
+        let outcome = match &message.error_response {
+            Some(error) => self.handle_error_response(error),
+            None => ResponseOutcome::Accepted,
         };
-        self.answered(now, &answer);
-        // ERR-1: whatever else stands beside an error was not meant.
-        if answer == Answer::Accepted && !self.take_command(&message) {
-            self.take_offers(message);
+        self.handle_response(now, &outcome);
+        // ERR-1: other fields of an error response are ignored.
+        if outcome == ResponseOutcome::Accepted && !self.handle_command(&message) {
+            self.handle_offers(message);
         }
     }
 
-    fn refused(&mut self, error: &ServerErrorResponse) -> Answer {
-        let text = line(&error.error_message);
+    fn handle_error_response(&mut self, error: &ServerErrorResponse) -> ResponseOutcome {
+        let text = single_line(&error.error_message);
         let kind =
             ServerErrorResponseType::try_from(error.r#type).unwrap_or(ServerErrorResponseType::Unknown);
         if kind != ServerErrorResponseType::Unavailable {
@@ -84,7 +85,7 @@ impl AgentSession {
                 self.csr_refused(&text);
             }
             self.event(Event::MessageRefused { reason: reason.clone() });
-            return Answer::Refused(reason);
+            return ResponseOutcome::Refused(reason);
         }
         let retry_after = match &error.details {
             Some(server_error_response::Details::RetryInfo(info)) if info.retry_after_nanoseconds > 0 => {
@@ -92,11 +93,11 @@ impl AgentSession {
             }
             _ => None,
         };
-        Answer::Unavailable { retry_after, text }
+        ResponseOutcome::Unavailable { retry_after, text }
     }
 
-    /// CMD-2: a command that the agent carries out is all that counts in its message.
-    fn take_command(&mut self, message: &ServerToAgent) -> bool {
+    /// CMD-2: if the agent executes a command, the rest of the message is ignored.
+    fn handle_command(&mut self, message: &ServerToAgent) -> bool {
         let Some(command) = &message.command else { return false };
         let restart = CommandType::try_from(command.r#type) == Ok(CommandType::Restart);
         if restart && self.capabilities.value.has(Bit::AcceptsRestartCommand) {
@@ -108,17 +109,17 @@ impl AgentSession {
         false
     }
 
-    fn take_offers(&mut self, message: ServerToAgent) {
+    fn handle_offers(&mut self, message: ServerToAgent) {
         if let Some(identification) = &message.agent_identification {
-            self.take_identity(&identification.new_instance_uid);
+            self.handle_new_instance_uid(&identification.new_instance_uid);
         }
         if message.flags & ServerToAgentFlags::ReportFullState as u64 != 0 {
-            self.wanted.full = true;
+            self.resend.full = true;
             self.connection.csr_sent = false;
             self.event(Event::FullStateRequested);
         }
         if message.flags & ServerToAgentFlags::ReportAvailableComponents as u64 != 0 {
-            self.wanted.components = true;
+            self.resend.components = true;
         }
         if let Some(offer) = message.connection_settings {
             self.offered_settings(offer);
@@ -132,8 +133,8 @@ impl AgentSession {
         }
     }
 
-    /// UID-15. Stored before it is used, so that a crash cannot bring the old value back.
-    fn take_identity(&mut self, bytes: &[u8]) {
+    /// UID-15. The new value is persisted before use, so that a crash cannot restore the old one.
+    fn handle_new_instance_uid(&mut self, bytes: &[u8]) {
         if bytes.is_empty() {
             return;
         }
@@ -142,7 +143,7 @@ impl AgentSession {
             Ok(new) => {
                 self.identity.request = false;
                 let old = std::mem::replace(&mut self.identity.uid, new);
-                // Also when it is the temporary value that the server confirmed.
+                // Persist even if the server only confirmed the temporary value.
                 self.persist();
                 if old != new {
                     self.identity.previous = Some(old);
@@ -155,8 +156,8 @@ impl AgentSession {
     }
 }
 
-/// The peer's words, cut to one line that fits a log.
-pub(super) fn line(text: &str) -> String {
+/// Truncates text from the peer to a single line that is safe to log.
+pub(super) fn single_line(text: &str) -> String {
     let mut line: String = text.chars().take(300).map(|c| if c.is_control() { ' ' } else { c }).collect();
     line.truncate(line.trim_end().len());
     line

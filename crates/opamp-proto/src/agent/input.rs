@@ -1,4 +1,4 @@
-//! What can happen to an agent session, and the ways in which an attempt fails.
+//! Inputs to an agent session, and connection failures.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use bytes::Bytes;
 use super::{ConfigOutcome, Status};
 use crate::capabilities::AgentCapabilities;
 
-/// One thing that happened.
+/// An input to the session.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
-    /// The agent wants to be connected from now on.
+    /// Start connecting, and stay connected.
     Start,
     /// WebSocket: the handshake of [`super::Output::Connect`] is done.
     Connected,
@@ -18,50 +18,50 @@ pub enum Input {
     Sent,
     /// WebSocket: the payload of one binary message. HTTP: the body of a response with status 200.
     Received(Bytes),
-    /// The connection, the attempt to make one, or the request in flight is over without an answer.
+    /// The connection, the connection attempt or the in-flight request ended without a response.
     Failed(Failure),
-    /// The moment of [`super::AgentSession::poll_timeout`] has come. Early or extra ones do no harm.
+    /// The deadline from [`super::AgentSession::poll_timeout`] has passed. Early or spurious timers are harmless.
     Timer,
-    /// The agent can do something else than before (CAP-4). Bits that this version does not know are dropped.
+    /// The agent's capabilities changed (CAP-4). Unknown bits are dropped.
     SetCapabilities(AgentCapabilities),
-    /// A part of the agent's status, as it is now. The same value as before changes nothing (STAT-12).
+    /// Updates one part of the agent's status. An unchanged value has no effect (STAT-12).
     SetStatus(Status),
-    /// What became of the configuration of [`super::Output::ApplyConfig`] with this hash.
+    /// The outcome of the [`super::Output::ApplyConfig`] with this hash.
     ConfigApplied {
         /// The hash that came with the configuration.
         hash: Bytes,
-        /// How it went.
+        /// Whether the configuration was applied.
         outcome: ConfigOutcome,
     },
-    /// Leave the server and come back at once, for example because the way to it changed (DUP-2).
+    /// Disconnect and reconnect immediately, for example because the connection settings changed (DUP-2).
     Reconnect,
-    /// Leave for good: tell the server, close, and end with [`super::Output::Stopped`] within
+    /// Shut down: notify the server, close the connection and emit [`super::Output::Stopped`] within
     /// [`super::Timing::stop`].
     Stop,
 }
 
-/// Why there was no answer.
+/// Why a connection or request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// No connection came about, or it broke: name, route, TLS, reset, silence.
+    /// The connection could not be established or was lost: DNS, routing, TLS, reset or timeout.
     Broken(String),
-    /// The server closed the WebSocket in good order.
+    /// The server closed the WebSocket cleanly.
     Closed {
         /// The close code, if there was one.
         code: Option<u16>,
-        /// The server's words, cut to a line.
+        /// The server's close reason, truncated to one line.
         reason: String,
     },
     /// An HTTP status other than success, to a request or to the WebSocket handshake.
     Status {
         /// The status code.
         code: u16,
-        /// `Retry-After`, as time from now; a date in the past is zero.
+        /// `Retry-After` as a delay from now; zero for a date in the past.
         retry_after: Option<Duration>,
-        /// What to tell the user.
+        /// A message for the user.
         text: String,
     },
-    /// The server does not speak the protocol: a text frame, a message over the limit, a wrong content type.
+    /// The server violated the protocol: a text frame, an oversized message or a wrong content type.
     Protocol(String),
 }
 

@@ -1,4 +1,4 @@
-//! The life of the way to the server: connecting, waiting for the first answer, open, closing, pausing.
+//! The connection lifecycle: connecting, awaiting the first response, open, closing and backing off.
 //!
 //! ```text
 //!                 ┌────────── pause over ──────────┐
@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use super::compose::Farewell;
+use super::compose::Disconnect;
 use super::connection_settings::Phase;
 use super::{AgentSession, Event, Failure, Output, Restarting, Transport};
 use crate::capabilities::AgentCapabilities;
@@ -24,11 +24,11 @@ use crate::wire::AgentCapabilities as Bit;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Link {
     Off,
-    /// Pausing before the next attempt.
+    /// Backing off before the next attempt.
     Waiting {
         until: Moment,
     },
-    /// WebSocket: the handshake is under way.
+    /// WebSocket: the handshake is in progress.
     Connecting {
         until: Moment,
     },
@@ -39,26 +39,26 @@ pub(super) enum Link {
     Open {
         since: Moment,
     },
-    /// `agent_disconnect` is out; the end of the connection (HTTP: of the request) is awaited.
+    /// `agent_disconnect` was sent; waiting for the connection (HTTP: the request) to end.
     Closing {
         until: Moment,
-        then: Then,
+        then: AfterClose,
     },
     Stopped,
 }
 
-/// What follows a closed connection.
+/// What to do once the connection has closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Then {
+pub(super) enum AfterClose {
     Stop,
-    Pause(Duration),
+    Retry(Duration),
 }
 
-/// How the server answered.
+/// How the server responded to a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum ResponseOutcome {
     Accepted,
-    /// Not to be sent again.
+    /// The message must not be retransmitted.
     Refused(String),
     Unavailable {
         retry_after: Option<Duration>,
@@ -66,11 +66,11 @@ pub(super) enum Answer {
     },
 }
 
-/// Longest stated pause that is obeyed: a server that says "in ten years" means something else.
-const LONGEST_PAUSE: Duration = Duration::from_secs(24 * 60 * 60);
+/// Upper bound for a server-requested retry delay. Longer ones are assumed to be mistakes.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Link {
-    pub(super) fn listens(self) -> bool {
+    pub(super) fn accepts_messages(self) -> bool {
         matches!(self, Self::Awaiting { .. } | Self::Open { .. })
     }
 }
@@ -91,7 +91,7 @@ impl AgentSession {
         self.attempt(now);
     }
 
-    /// One more try: a connection, or the request that has no answer yet, or a new one.
+    /// Starts an attempt: opens a connection, or retransmits the unanswered request, or sends a new one.
     fn attempt(&mut self, now: Moment) {
         self.switch_settings();
         match self.transport {
@@ -107,35 +107,35 @@ impl AgentSession {
         if !matches!(self.link, Link::Connecting { .. }) {
             return;
         }
-        // STAT-2: a report goes first. On a reconnect it says only what changed (STAT-5); a server that has
-        // lost the rest sees the gap in the numbers or an agent it does not know, and asks (Ambiguity 3).
-        let message = self.compose(now, Farewell::No);
+        // STAT-2: a status report is sent first. After a reconnect it carries only changes (STAT-5); a server that lost
+        // the rest sees a sequence gap or an unknown agent and requests the full state (Ambiguity 3).
+        let message = self.compose(now, Disconnect::No);
         self.outputs.push_back(message.send());
         self.writing = true;
         self.link = Link::Awaiting { until: now + self.timing.answer };
     }
 
-    /// HTTP: the unanswered request again, byte for byte, or a new one.
+    /// HTTP: retransmits the unanswered request byte for byte, or sends a new one.
     fn request(&mut self, now: Moment) {
         let message = match self.unanswered.take() {
             Some(message) => message,
-            None => self.compose(now, Farewell::No),
+            None => self.compose(now, Disconnect::No),
         };
         self.outputs.push_back(message.send());
         self.unanswered = Some(message);
         self.link = Link::Awaiting { until: now + self.timing.answer };
     }
 
-    /// Sends what is new, if the way is free.
+    /// Sends pending changes if the link is open and idle.
     pub(super) fn flush(&mut self, now: Moment) {
         let open = matches!(self.link, Link::Open { .. });
         if open && self.stopping.is_none() && self.connection.phase == Phase::Leaving {
             self.online = false;
             let reason = "reconnecting with new connection settings".to_owned();
             self.event(Event::Disconnected { reason, next: Restarting::In(Duration::ZERO) });
-            return self.leave(now, Then::Pause(Duration::ZERO));
+            return self.disconnect(now, AfterClose::Retry(Duration::ZERO));
         }
-        if open && self.stopping.is_none() && !self.writing && self.has_news() {
+        if open && self.stopping.is_none() && !self.writing && self.has_pending_changes() {
             self.report(now);
         }
     }
@@ -144,7 +144,7 @@ impl AgentSession {
         match self.transport {
             Transport::Http => self.request(now),
             Transport::WebSocket => {
-                let message = self.compose(now, Farewell::No);
+                let message = self.compose(now, Disconnect::No);
                 self.outputs.push_back(message.send());
                 self.writing = true;
             }
@@ -152,8 +152,8 @@ impl AgentSession {
     }
 
     /// When the next poll or heartbeat is due, counted from the last message of any kind (HB-12).
-    pub(super) fn next_beat(&self) -> Option<Moment> {
-        // While a message is stuck on its way to the socket there is no point in one more.
+    pub(super) fn next_heartbeat(&self) -> Option<Moment> {
+        // No heartbeat is needed while a write is pending.
         if self.writing || self.stopping.is_some() {
             return None;
         }
@@ -170,18 +170,18 @@ impl AgentSession {
         Some(self.last_sent + interval)
     }
 
-    /// The server has answered, one way or another.
-    pub(super) fn answered(&mut self, now: Moment, answer: &Answer) {
-        if let Answer::Unavailable { retry_after, text } = answer {
-            let pause = self.throttle(*retry_after);
+    /// Handles any response from the server, including an error.
+    pub(super) fn handle_response(&mut self, now: Moment, outcome: &ResponseOutcome) {
+        if let ResponseOutcome::Unavailable { retry_after, text } = outcome {
+            let delay = self.throttle(*retry_after);
             let reason = format!("the server is unavailable: {text}");
-            let pause = self.trial_failed(&Failure::Broken(reason.clone()), pause);
-            return self.retreat(now, pause, reason);
+            let delay = self.trial_failed(&Failure::Broken(reason.clone()), delay);
+            return self.disconnect_and_retry(now, delay, reason);
         }
         if self.connection.is_trying() {
-            if let Answer::Refused(reason) = answer {
-                let pause = self.trial_failed(&Failure::Protocol(reason.clone()), Duration::ZERO);
-                return self.retreat(now, pause, reason.clone());
+            if let ResponseOutcome::Refused(reason) = outcome {
+                let delay = self.trial_failed(&Failure::Protocol(reason.clone()), Duration::ZERO);
+                return self.disconnect_and_retry(now, delay, reason.clone());
             }
             self.trial_succeeded();
         }
@@ -200,29 +200,29 @@ impl AgentSession {
             self.event(Event::Connected { server: self.server });
         }
         if self.stopping.is_some() {
-            self.leave(now, Then::Stop);
+            self.disconnect(now, AfterClose::Stop);
         }
     }
 
-    /// THROTTLE-2: leave, pause, come back.
-    fn retreat(&mut self, now: Moment, pause: Duration, reason: String) {
+    /// THROTTLE-2: disconnects, and reconnects after a delay.
+    fn disconnect_and_retry(&mut self, now: Moment, delay: Duration, reason: String) {
         self.online = false;
         if self.stopping.is_some() {
             return self.end();
         }
-        self.event(Event::Disconnected { reason, next: Restarting::In(pause) });
+        self.event(Event::Disconnected { reason, next: Restarting::In(delay) });
         match self.transport {
-            Transport::WebSocket => self.leave(now, Then::Pause(pause)),
-            Transport::Http => self.link = Link::Waiting { until: now + pause },
+            Transport::WebSocket => self.disconnect(now, AfterClose::Retry(delay)),
+            Transport::Http => self.link = Link::Waiting { until: now + delay },
         }
     }
 
-    /// CLOSE-2, CLOSE-3, DUP-2: `agent_disconnect`, with whatever is new, then the Close frame.
-    fn leave(&mut self, now: Moment, then: Then) {
+    /// CLOSE-2, CLOSE-3, DUP-2: sends `agent_disconnect` with any pending changes, then the Close frame.
+    fn disconnect(&mut self, now: Moment, then: AfterClose) {
         while self.transport == Transport::WebSocket && self.custom_due() {
             self.report(now);
         }
-        let message = self.compose(now, Farewell::Yes);
+        let message = self.compose(now, Disconnect::Yes);
         self.outputs.push_back(message.send());
         if self.transport == Transport::WebSocket {
             self.outputs.push_back(Output::Close);
@@ -230,34 +230,34 @@ impl AgentSession {
         self.link = Link::Closing { until: now + self.timing.close, then };
     }
 
-    /// The way to the server is gone, or an attempt failed.
+    /// Handles a lost connection or a failed attempt.
     pub(super) fn failed(&mut self, now: Moment, failure: &Failure) {
         match self.link {
             Link::Off | Link::Waiting { .. } | Link::Stopped => {}
             Link::Closing { then, .. } => self.closed(now, then),
-            Link::Awaiting { .. } if self.is_final(failure) => self.dropped(now, failure),
+            Link::Awaiting { .. } if self.is_final(failure) => self.drop_rejected_message(now, failure),
             Link::Connecting { .. } | Link::Awaiting { .. } | Link::Open { .. } => {
-                let pause = self.pause_after(now, failure);
-                let pause = self.trial_failed(failure, pause);
-                self.lost();
+                let delay = self.retry_delay(now, failure);
+                let delay = self.trial_failed(failure, delay);
+                self.connection_lost();
                 self.online = false;
                 if self.stopping.is_some() {
                     return self.end();
                 }
-                self.event(Event::Disconnected { reason: failure.to_string(), next: Restarting::In(pause) });
-                self.pause(now, pause);
+                self.event(Event::Disconnected { reason: failure.to_string(), next: Restarting::In(delay) });
+                self.schedule_retry(now, delay);
             }
         }
     }
 
-    /// Whether an HTTP status speaks about this very message, so that sending it again is senseless (`C33`).
+    /// Whether an HTTP status rejects this specific message, so that retransmitting it is pointless (`C33`).
     fn is_final(&self, failure: &Failure) -> bool {
         let final_status =
             matches!(failure, Failure::Status { code: 400 | 411 | 413 | 414 | 415 | 422 | 431, .. });
         self.transport == Transport::Http && final_status && !self.connection.is_trying()
     }
 
-    fn dropped(&mut self, now: Moment, failure: &Failure) {
+    fn drop_rejected_message(&mut self, now: Moment, failure: &Failure) {
         self.unanswered = None;
         self.event(Event::MessageRefused { reason: failure.to_string() });
         self.link = Link::Open { since: now };
@@ -266,25 +266,28 @@ impl AgentSession {
         }
     }
 
-    fn pause_after(&mut self, now: Moment, failure: &Failure) -> Duration {
+    fn retry_delay(&mut self, now: Moment, failure: &Failure) -> Duration {
         match failure {
             Failure::Status { code: 429 | 503, retry_after, .. } => self.throttle(*retry_after),
-            // 401 and its kin are repaired by people, not by haste (Ambiguity 43).
+            // 401 and other client errors need an operator, so fast retries do not help (Ambiguity 43).
             Failure::Status { code: 400..500, retry_after, .. } => {
-                self.throttle(None).max(retry_after.unwrap_or_default().min(LONGEST_PAUSE))
+                self.throttle(None).max(retry_after.unwrap_or_default().min(MAX_RETRY_AFTER))
             }
             Failure::Status { retry_after: Some(time), .. } => self.throttle(Some(*time)),
-            // 1008 is how a revoked agent is turned away, 1013 how an overloaded server says "later".
+            // 1008 rejects a revoked agent; 1013 means that the server is overloaded.
             Failure::Closed { code: Some(1008 | 1013), .. } => self.throttle(None),
-            Failure::Broken(_) | Failure::Closed { .. } if self.may_return_at_once(now) => Duration::ZERO,
+            Failure::Broken(_) | Failure::Closed { .. } if self.may_reconnect_immediately(now) => {
+                Duration::ZERO
+            }
             Failure::Broken(_) | Failure::Closed { .. } | Failure::Protocol(_) | Failure::Status { .. } => {
                 self.backoff.next()
             }
         }
     }
 
-    /// ESTAB-7 for an established WebSocket; one that keeps breaking at once is no longer trusted (ESTAB-8).
-    fn may_return_at_once(&mut self, now: Moment) -> bool {
+    /// An established WebSocket may reconnect immediately (ESTAB-7), unless it keeps breaking right after connecting
+    /// (ESTAB-8).
+    fn may_reconnect_immediately(&mut self, now: Moment) -> bool {
         let Link::Open { since } = self.link else { return false };
         if self.transport == Transport::Http {
             return false;
@@ -292,19 +295,20 @@ impl AgentSession {
         if now.since(since) >= self.timing.settled {
             self.backoff.reset();
         }
-        self.backoff.take_instant()
+        self.backoff.take_immediate()
     }
 
-    /// Ambiguity 44: a stated time, or the backoff if that is longer; without one at least 30 s.
-    fn throttle(&mut self, stated: Option<Duration>) -> Duration {
+    /// Ambiguity 44: the server's retry delay or the backoff, whichever is longer. At least 30 s if the server gave
+    /// none.
+    fn throttle(&mut self, retry_after: Option<Duration>) -> Duration {
         let backoff = self.backoff.next();
-        match stated {
-            Some(stated) => stated.min(LONGEST_PAUSE).max(backoff),
+        match retry_after {
+            Some(retry_after) => retry_after.min(MAX_RETRY_AFTER).max(backoff),
             None => self.timing.throttle_min + backoff,
         }
     }
 
-    fn pause(&mut self, now: Moment, pause: Duration) {
+    fn schedule_retry(&mut self, now: Moment, pause: Duration) {
         if pause.is_zero() {
             self.attempt(now);
         } else {
@@ -312,24 +316,24 @@ impl AgentSession {
         }
     }
 
-    /// A broken WebSocket may have swallowed what was not followed by a word of the server.
-    fn lost(&mut self) {
+    /// A broken WebSocket may have lost anything sent since the last server message.
+    fn connection_lost(&mut self) {
         self.writing = false;
         if self.transport == Transport::WebSocket {
-            self.parts.forget(std::mem::take(&mut self.unconfirmed));
+            self.parts.mark_unreported(std::mem::take(&mut self.unconfirmed));
         }
     }
 
-    fn closed(&mut self, now: Moment, then: Then) {
-        self.lost();
+    fn closed(&mut self, now: Moment, then: AfterClose) {
+        self.connection_lost();
         match then {
-            Then::Stop => self.end(),
-            Then::Pause(pause) => self.pause(now, pause),
+            AfterClose::Stop => self.end(),
+            AfterClose::Retry(delay) => self.schedule_retry(now, delay),
         }
     }
 
-    /// HTTP: the answer to `agent_disconnect` is here, or nobody waits for it any longer.
-    pub(super) fn farewell_answered(&mut self, now: Moment) {
+    /// HTTP: the response to `agent_disconnect` arrived or is no longer awaited.
+    pub(super) fn handle_disconnect_response(&mut self, now: Moment) {
         if let (Transport::Http, Link::Closing { then, .. }) = (self.transport, self.link) {
             self.closed(now, then);
         }
@@ -344,10 +348,10 @@ impl AgentSession {
             Link::Waiting { until } if now >= until => self.attempt(now),
             Link::Connecting { until } if now >= until => {
                 self.outputs.push_back(Output::Abort);
-                self.failed(now, &too_long("could not establish a connection", self.timing.connect));
+                self.failed(now, &timeout_failure("could not establish a connection", self.timing.connect));
             }
-            Link::Awaiting { until } if now >= until => self.unanswered_too_long(now),
-            Link::Open { .. } if self.next_beat().is_some_and(|beat| now >= beat) => self.report(now),
+            Link::Awaiting { until } if now >= until => self.response_timed_out(now),
+            Link::Open { .. } if self.next_heartbeat().is_some_and(|due| now >= due) => self.report(now),
             Link::Closing { until, then } if now >= until => {
                 self.outputs.push_back(Output::Abort);
                 self.closed(now, then);
@@ -356,17 +360,17 @@ impl AgentSession {
         }
     }
 
-    fn unanswered_too_long(&mut self, now: Moment) {
-        let failure = too_long("the server did not respond", self.timing.answer);
+    fn response_timed_out(&mut self, now: Moment) {
+        let failure = timeout_failure("the server did not respond", self.timing.answer);
         match self.transport {
             Transport::Http => {
                 self.outputs.push_back(Output::Abort);
                 self.failed(now, &failure);
             }
             Transport::WebSocket => {
-                let pause = self.backoff.next();
-                let pause = self.trial_failed(&failure, pause);
-                self.retreat(now, pause, failure.to_string());
+                let delay = self.backoff.next();
+                let delay = self.trial_failed(&failure, delay);
+                self.disconnect_and_retry(now, delay, failure.to_string());
             }
         }
     }
@@ -381,9 +385,9 @@ impl AgentSession {
             }
             (Link::Awaiting { .. } | Link::Open { .. }, Transport::WebSocket) => {
                 let reason = "the agent reconnects".to_owned();
-                self.retreat(now, Duration::ZERO, reason);
+                self.disconnect_and_retry(now, Duration::ZERO, reason);
             }
-            // The next request takes the new way by itself.
+            // The next request picks up the new settings automatically.
             (Link::Open { .. }, Transport::Http) => {}
             (Link::Off | Link::Closing { .. } | Link::Stopped, _) => {}
         }
@@ -400,10 +404,10 @@ impl AgentSession {
                 self.outputs.push_back(Output::Abort);
                 self.end();
             }
-            // HTTP-12: the request in flight comes first; its answer or the deadline leads on.
+            // HTTP-12: the in-flight request finishes first; its response or the deadline continues the shutdown.
             (Link::Awaiting { .. }, Transport::Http) => {}
-            (Link::Awaiting { .. } | Link::Open { .. }, _) => self.leave(now, Then::Stop),
-            (Link::Closing { until, .. }, _) => self.link = Link::Closing { until, then: Then::Stop },
+            (Link::Awaiting { .. } | Link::Open { .. }, _) => self.disconnect(now, AfterClose::Stop),
+            (Link::Closing { until, .. }, _) => self.link = Link::Closing { until, then: AfterClose::Stop },
             (Link::Stopped, _) => {}
         }
     }
@@ -417,6 +421,6 @@ impl AgentSession {
     }
 }
 
-fn too_long(what: &str, limit: Duration) -> Failure {
-    Failure::Broken(format!("{what} within {limit:?}"))
+fn timeout_failure(message: &str, limit: Duration) -> Failure {
+    Failure::Broken(format!("{message} within {limit:?}"))
 }

@@ -1,4 +1,4 @@
-//! What an agent session asks its driver to do, and what it tells the application.
+//! Outputs of an agent session: actions for its driver and events for the application.
 
 use std::time::Duration;
 
@@ -9,73 +9,73 @@ use crate::capabilities::ServerCapabilities;
 use crate::uid::InstanceUid;
 use crate::wire::AgentConfigMap;
 
-/// One thing to do.
+/// An action for the driver.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Output {
-    /// Store this durably before going on to the next output.
+    /// Store this durably before processing the next output.
     Persist(Saved),
-    /// WebSocket: open a connection. There is none now (DUP-1). Ends with `Connected` or `Failed`.
+    /// WebSocket: open a connection; none is open at this point (DUP-1). Report `Connected` or `Failed`.
     Connect,
-    /// WebSocket: send one binary message with this payload, then say `Sent`.
-    /// HTTP: POST this body, then say `Received` or `Failed`.
+    /// WebSocket: send one binary message with this payload, then report `Sent`.
+    /// HTTP: POST this body, then report `Received` or `Failed`.
     Send {
         /// The instance_uid inside the payload: HTTP's `OpAMP-Instance-UID` header (HTTP-22).
         instance_uid: InstanceUid,
         /// The payload, with the frame header on a WebSocket and without it on HTTP.
         payload: Bytes,
     },
-    /// WebSocket: send a Close frame with code 1000 after everything sent so far (CLOSE-3) and say `Failed`
-    /// with `Closed` when the closing procedure is over.
+    /// WebSocket: send a Close frame with code 1000 after all earlier messages (CLOSE-3), and report `Failed` with
+    /// `Closed` when the closing handshake completes.
     Close,
-    /// Drop the connection, the attempt or the request at once. Nothing more may be reported about it.
+    /// Drop the connection, attempt or request immediately. Report nothing further about it.
     Abort,
-    /// Apply this configuration, then say `ConfigApplied` with the same hash. A later one supersedes it.
+    /// Apply this configuration, then report `ConfigApplied` with the same hash. A later one supersedes it.
     ApplyConfig {
         /// The server's `config_hash`.
         hash: Bytes,
-        /// The files.
+        /// The configuration files.
         config: AgentConfigMap,
     },
-    /// Tell the application.
+    /// Pass this event to the application.
     Event(Event),
-    /// The session is over; nothing more comes out.
+    /// The session has ended; no more outputs follow.
     Stopped,
 }
 
-/// One thing that the application may want to know.
+/// An event for the application.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    /// The server answered for the first time on this connection, or again after failed requests.
+    /// The server responded for the first time on this connection, or again after failed requests.
     Connected {
-        /// What it can do; unspecified when it did not say.
+        /// The server's capabilities; unspecified if it sent none.
         server: ServerCapabilities,
     },
     /// The server can no longer be reached, or an attempt to reach it failed.
     Disconnected {
-        /// Why, for the user.
+        /// The reason, for display to the user.
         reason: String,
         /// What happens next.
         next: Restarting,
     },
-    /// The server asked for everything, and got it (FLAG-2).
+    /// The server requested a full state report, which the session sends (FLAG-2).
     FullStateRequested,
-    /// The server gave us another identity; it is in storage already (UID-15).
+    /// The server assigned a new `instance_uid`, which is already persisted (UID-15).
     InstanceUidChanged {
-        /// The value before.
+        /// The previous value.
         old: InstanceUid,
-        /// The value from now on.
+        /// The new value.
         new: InstanceUid,
     },
     /// The agent is asked to restart (CMD-3). Only with the capability AcceptsRestartCommand.
     RestartRequested,
     /// The server refused a message; it will not be sent again (BAD-4, ERR-3).
     MessageRefused {
-        /// The server's words, cut to a line.
+        /// The server's error message, truncated to one line.
         reason: String,
     },
-    /// Something came in that cannot be used and was left out.
+    /// A message or field could not be used and was ignored.
     Ignored {
-        /// What and why.
+        /// What was ignored and why.
         reason: String,
     },
 }
@@ -83,8 +83,8 @@ pub enum Event {
 /// What follows a lost connection or a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Restarting {
-    /// The next attempt starts after this pause.
+    /// The next attempt starts after this delay.
     In(Duration),
-    /// None: the session was stopped.
+    /// No further attempt: the session was stopped.
     Never,
 }

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use crate::Moment;
 use crate::wire::{self, PackageStatusEnum as State};
 
-/// Most packages in one offer.
+/// Maximum number of packages in one offer.
 const MAX_PACKAGES: usize = 256;
-/// Some servers repeat their offer with every answer, so a failed one is retried at most this often.
+/// Minimum retry interval for a failed offer, because some servers repeat their offer in every response.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// One unit of work. Report its result with [`PackageSync::finish`].
@@ -72,7 +72,7 @@ impl PackageSync {
         }
     }
 
-    /// Takes a new offer. The active step continues; see [`Self::is_superseded`].
+    /// Handles a new offer. The active step continues; see [`Self::is_superseded`].
     pub fn offer(&mut self, now: Moment, offer: wire::PackagesAvailable) {
         let repeated = offer.all_packages_hash == self.all_hash
             && (!self.all_hash.is_empty() || self.offered.as_ref() == Some(&offer.packages));
@@ -121,7 +121,7 @@ impl PackageSync {
         self.progress = progress;
     }
 
-    /// Ends the active step. After an error the agent must still have what it had before.
+    /// Ends the active step. After an error, the previously installed package must be unchanged.
     pub fn finish(&mut self, now: Moment, result: Result<(), String>) {
         let superseded = self.is_superseded();
         let Some(PackageStep { name, offer }) = self.active.take() else { return };
@@ -131,7 +131,7 @@ impl PackageSync {
             (Ok(()), None) => drop(self.installed.remove(&name)),
             (Err(_), _) if superseded => {}
             (Err(reason), _) => {
-                self.failures.insert(name, super::config::cut(reason));
+                self.failures.insert(name, super::config::truncate_error(reason));
                 self.retry_at = now + RETRY_AFTER;
             }
         }
@@ -156,7 +156,7 @@ impl PackageSync {
 
     fn status(&self, name: &str) -> wire::PackageStatus {
         let mut status = wire::PackageStatus { name: name.to_owned(), ..Default::default() };
-        (status.agent_has_version, status.agent_has_hash) = self.held(name).cloned().unwrap_or_default();
+        (status.agent_has_version, status.agent_has_hash) = self.current(name).cloned().unwrap_or_default();
         let active = self.active.as_ref().filter(|step| step.name == name);
         let installing = active.and_then(|step| step.offer.as_ref());
         let Some(offer) = self.offered(name).or(installing) else {
@@ -164,8 +164,9 @@ impl PackageSync {
                 self.installed.get(name).cloned().unwrap_or_default();
             return status;
         };
-        (status.server_offered_version, status.server_offered_hash) =
-            (offer.version.clone(), offer.hash.clone());
+        status.server_offered_version = offer.version.clone();
+        status.server_offered_hash = offer.hash.clone();
+
         if let Some(reason) = self.failures.get(name) {
             status.set_status(State::InstallFailed);
             status.error_message.clone_from(reason);
@@ -194,12 +195,12 @@ impl PackageSync {
         self.offered.as_ref()?.get(name)
     }
 
-    fn held(&self, name: &str) -> Option<&(String, Bytes)> {
+    fn current(&self, name: &str) -> Option<&(String, Bytes)> {
         self.installed.get(name).or_else(|| self.local.get(name))
     }
 
     fn has(&self, name: &str, offer: &wire::PackageAvailable) -> bool {
-        self.held(name).is_some_and(|(_, hash)| *hash == offer.hash)
+        self.current(name).is_some_and(|(_, hash)| *hash == offer.hash)
     }
 }
 

@@ -1,5 +1,5 @@
-//! The agent's status: the sub-messages that compression can omit (COMP-3), each as it is now and as the
-//! server was last told. Kept encoded, because comparing and sending are all that happens to them.
+//! The agent's status: the current and last reported value of each sub-message that compression can omit (COMP-3).
+//! Values stay encoded because they are only compared and sent.
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,24 +8,24 @@ use crate::hash::sha256;
 use crate::raw::{Part, PartSet};
 use crate::wire;
 
-/// One part of the agent's status, whole (COMP-4). The status of the remote configuration is not among them:
-/// the session keeps that itself.
+/// One complete part of the agent's status (COMP-4). The remote configuration status is not included, because the
+/// session maintains it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Status {
-    /// Who the agent is and where it runs.
+    /// The agent's identifying and non-identifying attributes.
     Description(wire::AgentDescription),
-    /// How the agent is (capability ReportsHealth).
+    /// The agent's health (capability ReportsHealth).
     Health(wire::ComponentHealth),
-    /// What the agent runs on now (capability ReportsEffectiveConfig).
+    /// The agent's effective configuration (capability ReportsEffectiveConfig).
     EffectiveConfig(wire::AgentConfigMap),
     /// The agent's packages (capability ReportsPackageStatuses).
     PackageStatuses(wire::PackageStatuses),
     /// Custom capabilities that the agent supports.
     CustomCapabilities(Vec<String>),
-    /// The components that the agent is made of (capability ReportsAvailableComponents). Only their hash
-    /// travels until the server asks for them (COMPONENTS-7).
+    /// The agent's available components (capability ReportsAvailableComponents). Only their hash is sent until the
+    /// server requests them (COMPONENTS-7).
     AvailableComponents(std::collections::BTreeMap<String, wire::ComponentDetails>),
-    /// What became of offered connection settings (capability ReportsConnectionSettingsStatus).
+    /// The status of offered connection settings (capability ReportsConnectionSettingsStatus).
     ConnectionSettingsStatus(wire::ConnectionSettingsStatus),
 }
 
@@ -38,7 +38,7 @@ struct Slot {
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     slots: [Slot; 8],
-    /// `available_components` with everything in it, for a server that asks.
+    /// The full `available_components`, sent when the server requests it.
     components: Option<Bytes>,
 }
 
@@ -78,7 +78,7 @@ impl Parts {
         self.slots[Part::RemoteConfigStatus as usize].current = Some(status.encode_to_vec().into());
     }
 
-    /// Keeps both forms and gives the short one.
+    /// Stores the full encoding and returns the hash-only one.
     fn set_components(
         &mut self,
         components: std::collections::BTreeMap<String, wire::ComponentDetails>,
@@ -98,12 +98,12 @@ impl Parts {
         self.components.as_ref()
     }
 
-    /// The parts that there is something to say about.
+    /// The parts that have a value.
     pub(super) fn present(&self) -> PartSet {
         Part::ALL.into_iter().filter(|part| self.slots[*part as usize].current.is_some()).collect()
     }
 
-    /// The parts that differ from what the server was told.
+    /// The parts that differ from their last reported value.
     pub(super) fn changed(&self) -> PartSet {
         let differs = |part: &Part| {
             let slot = &self.slots[*part as usize];
@@ -117,8 +117,8 @@ impl Parts {
         slot.reported.clone_from(&slot.current);
     }
 
-    /// The server may not have got these after all.
-    pub(super) fn forget(&mut self, parts: PartSet) {
+    /// Marks parts as unreported, because the server may not have received them.
+    pub(super) fn mark_unreported(&mut self, parts: PartSet) {
         for part in parts.iter() {
             self.slots[part as usize].reported = None;
         }

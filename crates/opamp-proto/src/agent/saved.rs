@@ -1,29 +1,29 @@
-//! What an agent keeps over a restart of its process: its identity and what it did with the last remote
-//! configuration. How it is stored is the driver's affair.
+//! Agent state that persists across restarts: its identity and the status of the last remote configuration. The driver
+//! chooses how to store it.
 
 use bytes::Bytes;
 
 use crate::uid::InstanceUid;
 use crate::wire::RemoteConfigStatuses;
 
-/// What has to be in storage.
+/// The state to persist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Saved {
-    /// Who the agent is.
+    /// The agent's identity.
     pub instance_uid: InstanceUid,
-    /// The remote configuration that was received last, if any was.
+    /// The last remote configuration received, if any.
     pub remote_config: Option<SavedConfig>,
 }
 
-/// What became of the last remote configuration.
+/// The status of the last remote configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedConfig {
     /// The server's `config_hash`.
     pub hash: Bytes,
     /// Applying, applied or failed.
     pub status: RemoteConfigStatuses,
-    /// Why it failed; empty otherwise.
+    /// The error message if it failed; otherwise empty.
     pub error: String,
-    /// How many processes of this agent ended while they applied it.
+    /// Number of times the agent exited while applying it.
     pub interruptions: u32,
 }

@@ -1,4 +1,4 @@
-//! What an agent session is made from: transport, times, identity, capabilities and the first status.
+//! Agent session settings: transport, timing, identity, capabilities and initial status.
 
 use std::time::Duration;
 
@@ -6,57 +6,58 @@ use super::{Saved, Status};
 use crate::capabilities::AgentCapabilities;
 use crate::uid::InstanceUid;
 
-/// Everything that a session has to know at its start.
+/// Settings for a new session.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// How messages travel.
+    /// The transport to use.
     pub transport: Transport,
-    /// The session's times.
+    /// Intervals and timeouts.
     pub timing: Timing,
-    /// The identity of an agent that has nothing in storage (UID-4). [`Self::saved`] wins over it.
+    /// The identity of an agent without persisted state (UID-4). [`Self::saved`] takes precedence.
     pub instance_uid: InstanceUid,
     /// Ask the server for an identity; `instance_uid` is then only a temporary value (UID-9).
     pub request_instance_uid: bool,
-    /// What the agent can do. ReportsStatus is added.
+    /// The agent's capabilities. ReportsStatus is always added.
     pub capabilities: AgentCapabilities,
-    /// The status at the start, so that the first report is a full one.
+    /// The initial status, so that the first report is complete.
     pub status: Vec<Status>,
-    /// What an earlier process of this agent had stored.
+    /// State persisted by an earlier process of this agent.
     pub saved: Option<Saved>,
 }
 
-/// How messages travel. The sequences are the same on both (HTTP-10).
+/// The OpAMP transport. Message sequences are the same on both (HTTP-10).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// One connection, both sides send when they like.
+    /// One connection on which either side can send at any time.
     WebSocket,
-    /// One request at a time; the server speaks when it is asked.
+    /// One request at a time; the server can only send in responses.
     Http,
 }
 
-/// The session's times. Every field has the value of the specification or of our reading of it as default.
+/// Intervals and timeouts of a session. The defaults follow the specification or our interpretation of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
     /// Heartbeat interval on a WebSocket until the server offers one: 30 s (HB-3).
     pub heartbeat: Duration,
     /// Polling interval on HTTP until the server offers a heartbeat interval: 30 s (HTTP-7).
     pub poll: Duration,
-    /// How long a connection may take to come about: 30 s.
+    /// Connect timeout: 30 s.
     pub connect: Duration,
-    /// How long an HTTP request, or the first message on a WebSocket, may stay unanswered: 30 s (Ambiguity 30).
+    /// Response timeout for an HTTP request or the first message on a WebSocket: 30 s (Ambiguity 30).
     pub answer: Duration,
-    /// First pause after a failed attempt, before jitter: 1 s (Ambiguity 44).
+    /// Initial backoff, before jitter: 1 s (Ambiguity 44).
     pub backoff_first: Duration,
-    /// Longest pause after failed attempts, before jitter: 60 s.
+    /// Maximum backoff, before jitter: 60 s.
     pub backoff_max: Duration,
-    /// Shortest pause when the server is overloaded or refuses our credentials and names no time: 30 s (THROTTLE-10).
+    /// Minimum retry delay when the server is overloaded or rejects our credentials without specifying one: 30 s
+    /// (THROTTLE-10).
     pub throttle_min: Duration,
-    /// A WebSocket that lived this long was a good one: when it breaks, the next attempt comes at once, every
-    /// time. One that broke sooner gets one such attempt, then backoff: 10 s.
+    /// Lifetime after which a WebSocket counts as stable: 10 s. A stable connection that breaks is always retried
+    /// immediately. One that breaks sooner gets one immediate retry, then backoff.
     pub settled: Duration,
-    /// How long closing a WebSocket may take before it is dropped: 5 s.
+    /// Timeout for closing a WebSocket, after which it is dropped: 5 s.
     pub close: Duration,
-    /// How long [`super::Input::Stop`] may take altogether: 10 s.
+    /// Overall timeout for [`super::Input::Stop`]: 10 s.
     pub stop: Duration,
 }
 
@@ -77,13 +78,13 @@ impl Default for Timing {
     }
 }
 
-/// Why a session cannot be made.
+/// Invalid session settings.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSettings {
-    /// A time of zero would spin.
+    /// A zero duration would cause a busy loop.
     #[error("the duration {0:?} must be greater than zero")]
     ZeroTime(&'static str),
-    /// The pauses have to grow.
+    /// The maximum backoff is shorter than the initial one.
     #[error("the maximum backoff must not be shorter than the initial backoff")]
     Backoff,
 }

@@ -1,5 +1,5 @@
-//! How many files an encoded effective configuration holds, counted before any of them is decoded. What is malformed
-//! counts as the end here; the decoder says what is wrong with it.
+//! Counts the files in an encoded effective configuration without decoding them. Counting stops at malformed data,
+//! which the decoder reports later.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
@@ -7,10 +7,10 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 const CONFIG_MAP: u32 = 1;
 
 /// Whether an encoded EffectiveConfig has more than `limit` files. A name that occurs twice counts twice.
-pub(super) fn are_more_than(limit: usize, effective_config: &[u8]) -> bool {
+pub(super) fn count_exceeds(limit: usize, effective_config: &[u8]) -> bool {
     let mut files = 0;
-    each(effective_config, |map| {
-        each(map, |_| {
+    visit_messages(effective_config, |map| {
+        visit_messages(map, |_| {
             files += 1;
             files <= limit
         })
@@ -18,8 +18,8 @@ pub(super) fn are_more_than(limit: usize, effective_config: &[u8]) -> bool {
     files > limit
 }
 
-/// Calls `visit` for each message of field 1 until it says no; whether it never did.
-fn each(mut bytes: &[u8], mut visit: impl FnMut(&[u8]) -> bool) -> bool {
+/// Calls `visit` for each message in field 1 until it returns false. Returns whether it never did.
+fn visit_messages(mut bytes: &[u8], mut visit: impl FnMut(&[u8]) -> bool) -> bool {
     while !bytes.is_empty() {
         let Ok((number, wire_type)) = decode_key(&mut bytes) else { break };
         if number != CONFIG_MAP || wire_type != WireType::LengthDelimited {

@@ -1,14 +1,14 @@
-//! Whether bytes are a well-formed message, found out without building it.
+//! Validates an encoded message without decoding it.
 //!
-//! A sub-message that changed is checked before it is kept. Decoding it for that alone would cost more than all the
-//! rest of a status report: strings and maps that nobody looks at. [`fits`] only says yes or "perhaps not": what it
-//! does not accept is decoded by the generated code, whose word counts and whose error the agent gets.
+//! A changed sub-message is validated before it is stored. Decoding it only for that would cost more than the rest of
+//! the status report, in allocations of unused strings and maps. `is_valid` may return false negatives: anything it
+//! rejects goes to the generated decoder, which is authoritative and whose error is sent to the agent.
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 use Kind::{Blob, Fixed64, Map, Message, Text, Varint};
 
-/// What a field holds.
+/// The type of a field.
 enum Kind {
     Varint,
     Fixed64,
@@ -19,7 +19,7 @@ enum Kind {
     Map(&'static Kind),
 }
 
-/// A message type: its fields, numbered from 1 without gaps. A field that is missing here is one that this version does not know.
+/// A message schema: its fields, numbered from 1 without gaps. Any other field is unknown to this version.
 pub(super) struct Shape(&'static [(u32, Kind)]);
 
 static ANY_VALUE: Shape = Shape(&[
@@ -50,11 +50,11 @@ pub(super) static EFFECTIVE_CONFIG: Shape = Shape(&[(1, Message(&CONFIG_MAP))]);
 pub(super) static STATUS: Shape = Shape(&[(1, Blob), (2, Varint), (3, Text)]);
 pub(super) static CUSTOM_CAPABILITIES: Shape = Shape(&[(1, Text)]);
 
-/// Levels of nesting that are followed; well below the generated code's own bound of a hundred.
+/// Maximum nesting depth, well below the generated decoder's limit of 100.
 const MAX_DEPTH: u8 = 32;
 
-/// Whether the bytes are certainly a message of this shape.
-pub(super) fn fits(shape: &Shape, bytes: &[u8]) -> bool {
+/// Returns true only if the bytes are definitely a valid message of this shape.
+pub(super) fn is_valid(shape: &Shape, bytes: &[u8]) -> bool {
     message(shape.0, bytes, MAX_DEPTH).is_some()
 }
 
@@ -62,7 +62,7 @@ fn message(fields: &[(u32, Kind)], mut bytes: &[u8], depth: u8) -> Option<()> {
     let depth = depth.checked_sub(1)?;
     while !bytes.is_empty() {
         let (number, wire_type) = decode_key(&mut bytes).ok()?;
-        // A field that is not known here is left to the decoder: it is rare.
+        // Unknown fields are rare, so they are left to the decoder.
         let (_, kind) = fields.get(number as usize - 1).filter(|(known, _)| *known == number)?;
         field(kind, wire_type, &mut bytes, depth)?;
     }

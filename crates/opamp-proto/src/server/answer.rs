@@ -1,5 +1,5 @@
-//! A ServerToAgent of the ordinary kind, encoded without building the message first: a session answers every
-//! message it gets, and most answers are twenty bytes long.
+//! Encodes a basic ServerToAgent without building the message first. A session responds to every message, and most
+//! responses are twenty bytes long.
 
 use std::sync::Arc;
 
@@ -11,29 +11,29 @@ use crate::capabilities::ServerCapabilities;
 use crate::uid::InstanceUid;
 use crate::wire::ServerToAgentFlags;
 
-/// What a session answers.
+/// A session's basic response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// UID-12: the instance_uid last received.
     pub uid: InstanceUid,
-    /// Asks for everything again (FLAG-2).
+    /// Requests a full state report (FLAG-2).
     pub full_state: bool,
     /// Sent when not empty (SCAP-4).
     pub capabilities: ServerCapabilities,
-    /// The instance_uid that the agent is to take (UID-15).
+    /// A new `instance_uid` for the agent (UID-15).
     pub renamed_to: Option<InstanceUid>,
-    /// A configuration that is offered (RCFG-2).
+    /// The remote configuration to offer (RCFG-2).
     pub config: Option<Arc<ConfigOffer>>,
 }
 
-/// Largest length of an answer without its configuration.
-const FIXED: usize = 1 + 18 + 11 + 11 + 20 + 11;
+/// Maximum encoded length, excluding the configuration.
+const MAX_FIXED_LEN: usize = 1 + 18 + 11 + 11 + 20 + 11;
 
 impl Answer {
-    /// The encoded ServerToAgent, behind the header of a WebSocket message if `framed` (WS-8).
+    /// The encoded ServerToAgent, after the WebSocket message header if `framed` (WS-8).
     pub fn encode(&self, framed: bool) -> Bytes {
         let config = self.config.as_ref().map(|config| config.encode());
-        let mut out = BytesMut::with_capacity(FIXED + config.as_ref().map_or(0, Bytes::len));
+        let mut out = BytesMut::with_capacity(MAX_FIXED_LEN + config.as_ref().map_or(0, Bytes::len));
         if framed {
             out.put_u8(0);
         }

@@ -1,22 +1,23 @@
-//! What a session remembers of a sub-message: small ones whole, bulky ones by hash only, since their text
-//! belongs in a store and not in memory.
+//! A session's cached copy of a sub-message. Small ones are cached in full, and large ones only by hash, since their
+//! content belongs in a store rather than in memory.
 
 use crate::hash::{Sha256Bytes, sha256};
 
-/// Sub-messages up to this many bytes are kept whole. A description of a dozen attributes takes about 700.
+/// Maximum size in bytes of a sub-message that is cached in full. A description with a dozen attributes takes about
+/// 700.
 pub const WHOLE_UP_TO: usize = 1536;
 
-/// One remembered sub-message.
+/// A cached sub-message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Kept {
-    /// As it was encoded by the agent, fields unknown to this version included.
+    /// The bytes as the agent encoded them, including unknown fields.
     Whole(Box<[u8]>),
     /// The hash of the encoded bytes.
     Digest(Box<Sha256Bytes>),
 }
 
 impl Kept {
-    /// Remembers an encoded sub-message; `whole` asks for the bytes themselves if they are few.
+    /// Caches an encoded sub-message: in full if `whole` is set and it is small enough, otherwise by hash.
     pub fn of(bytes: &[u8], whole: bool) -> Self {
         if whole && bytes.len() <= WHOLE_UP_TO {
             Self::Whole(bytes.into())
@@ -25,15 +26,15 @@ impl Kept {
         }
     }
 
-    /// Whether this is what is remembered.
+    /// Whether `bytes` match the cached sub-message.
     pub fn is(&self, bytes: &[u8]) -> bool {
         match self {
-            Self::Whole(kept) => **kept == *bytes,
+            Self::Whole(cached) => **cached == *bytes,
             Self::Digest(digest) => **digest == sha256(bytes),
         }
     }
 
-    /// The bytes, if they were kept.
+    /// The bytes, if they are cached in full.
     pub fn whole(&self) -> Option<&[u8]> {
         match self {
             Self::Whole(bytes) => Some(bytes),

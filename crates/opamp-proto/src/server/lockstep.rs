@@ -11,7 +11,7 @@ use crate::wire::AgentDescription;
 /// After a change of host, this many consecutive numbers that each arrive twice mean two senders.
 const REPEATS: u8 = 3;
 
-/// The evidence about one instance_uid.
+/// Duplicate detection state for one `instance_uid`.
 #[derive(Debug)]
 pub(super) struct Lockstep {
     host: Option<u32>,

@@ -23,15 +23,15 @@ use crate::hash;
 use crate::moment::Moment;
 use crate::wire;
 
-/// How long an offer may stay unanswered before it is repeated; doubled with each repetition. A status report
-/// that is on its way is never overtaken by the same offer.
+/// Delay before an unacknowledged offer is repeated; doubles with each repetition. It is long enough that a repeat does
+/// not race with an in-flight status report.
 pub const FIRST_PAUSE: Duration = Duration::from_secs(60);
 
-/// How many times an offer is repeated before the operator is asked to look.
+/// Maximum number of times an offer is repeated before it needs operator attention.
 pub const REPETITIONS: u8 = 5;
 
-/// How long after the last attempt the count is kept for an agent that comes back. An agent that falls over each time
-/// it gets the offer is thus offered it so often an hour, and not at each of its starts.
+/// How long after the last attempt the attempt count is retained across sessions. An agent that crashes on the offer
+/// therefore receives it a limited number of times per hour, not on every start.
 pub const MEMORY: Duration = Duration::from_secs(3600);
 
 /// A configuration that is to be offered, encoded once for all agents that get it.
@@ -42,7 +42,7 @@ pub struct ConfigOffer {
     deferred: Option<Deferred>,
 }
 
-/// Makes the files of an offer when it is sent.
+/// Renders the files of an offer when it is sent.
 struct Deferred(Box<dyn Fn() -> wire::AgentConfigMap + Send + Sync + UnwindSafe + RefUnwindSafe>);
 
 impl std::fmt::Debug for Deferred {
@@ -51,7 +51,7 @@ impl std::fmt::Debug for Deferred {
     }
 }
 
-/// The offer's hash stands for the files.
+/// Always equal: the offer's hash identifies the files.
 impl PartialEq for Deferred {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -102,29 +102,29 @@ impl ConfigOffer {
     }
 }
 
-/// Where an offer stands.
+/// The state of an offer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OfferState {
     /// To be sent with the next message.
     Due,
-    /// Sent this many times; again at `next` unless the agent answers.
+    /// Sent, and repeated at `next` unless the agent acknowledges it.
     Sent {
-        /// How often it was sent.
+        /// Number of times it was sent.
         times: u8,
         /// When it may be sent again.
         next: Moment,
     },
-    /// The agent holds this hash, whatever became of it: a FAILED one is not offered again (S40).
+    /// The agent reported this hash, with any status. A FAILED offer is not repeated (S40).
     Settled {
-        /// How often it was sent so far. The count goes on if the agent falls back to another hash.
+        /// Number of times it was sent. The count continues if the agent reverts to another hash.
         times: u8,
     },
-    /// Sent as often as allowed, without the agent ever keeping it: an operator must look.
+    /// The retry limit was reached without the agent keeping the offer. Needs operator attention.
     GivenUp,
 }
 
-/// What a session that ended leaves to the next session of the same agent: which offer it made last, and how often.
-/// Whoever makes the sessions keeps it between the two.
+/// The last offers and their attempt counts, carried from an ended session to the agent's next one. The owner of the
+/// sessions stores it in between.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CarriedOffer {
     pub(super) config: Option<Attempts<ConfigOffer>>,
@@ -133,15 +133,15 @@ pub struct CarriedOffer {
 }
 
 impl CarriedOffer {
-    /// Whether it is too old to count.
+    /// Whether it has expired.
     pub fn is_over(&self, now: Moment) -> bool {
-        !(self.config.as_ref().is_some_and(|attempts| attempts.count(now))
-            || self.connection.as_ref().is_some_and(|attempts| attempts.count(now))
-            || self.packages.as_ref().is_some_and(|attempts| attempts.count(now)))
+        !(self.config.as_ref().is_some_and(|attempts| attempts.is_recent(now))
+            || self.connection.as_ref().is_some_and(|attempts| attempts.is_recent(now))
+            || self.packages.as_ref().is_some_and(|attempts| attempts.is_recent(now)))
     }
 }
 
-/// How often one offer was sent, and when last.
+/// How many times an offer was sent, and the time of the last attempt.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Attempts<T> {
     offer: Arc<T>,
@@ -157,7 +157,7 @@ impl<T> Clone for Attempts<T> {
 
 impl<T> Attempts<T> {
     /// Whether they are recent enough to count.
-    pub(super) fn count(&self, now: Moment) -> bool {
+    pub(super) fn is_recent(&self, now: Moment) -> bool {
         now.since(self.sent_at) < MEMORY
     }
 }
@@ -173,21 +173,21 @@ impl Hashed for ConfigOffer {
     }
 }
 
-/// The offer to one agent.
+/// The state of an offer to one agent.
 #[derive(Debug)]
 pub(super) struct Offering<T = ConfigOffer> {
     pub(super) offer: Arc<T>,
     pub(super) state: OfferState,
-    /// Whether the operator wants it. One that was carried over rests until it is wanted again.
+    /// Whether the offer is currently desired. A carried-over offer is inactive until it is set again.
     pub(super) wanted: bool,
-    /// When it was sent last; `None` before the first time.
+    /// When it was last sent.
     sent_at: Option<Moment>,
-    /// Until when it is held back because the agent's status is awaited.
+    /// The offer is held back until this time while waiting for the agent's status.
     pub(super) held_until: Option<Moment>,
 }
 
-/// The pause after the offer was sent for the `times`-th time.
-fn pause(times: u8) -> Duration {
+/// The retry delay after the offer has been sent `times` times.
+fn retry_delay(times: u8) -> Duration {
     backoff::Exponential::new(FIRST_PAUSE, FIRST_PAUSE * 65_536).delay(times.saturating_sub(1).into())
 }
 
@@ -201,8 +201,8 @@ impl<T: Hashed> Offering<T> {
         offering
     }
 
-    /// What is to be known of it when the agent comes back; nothing if it was never sent.
-    pub(super) fn carry_out(&self) -> Option<Attempts<T>> {
+    /// The attempts to carry over to the agent's next session; `None` if the offer was never sent.
+    pub(super) fn attempts(&self) -> Option<Attempts<T>> {
         let times = match self.state {
             OfferState::Due => 0,
             OfferState::Sent { times, .. } | OfferState::Settled { times } => times,
@@ -211,36 +211,37 @@ impl<T: Hashed> Offering<T> {
         Some(Attempts { offer: self.offer.clone(), times, sent_at: self.sent_at? })
     }
 
-    /// The agent is back in a new session. What it holds is not known yet: it may have lost what it had confirmed.
-    pub(super) fn carry_in(now: Moment, carried: Attempts<T>) -> Self {
+    /// Resumes in a new session. The agent's hash is unknown at first, because it may have lost what it had
+    /// acknowledged.
+    pub(super) fn resume(now: Moment, carried: Attempts<T>) -> Self {
         let Attempts { offer, times, sent_at } = carried;
         let state =
             if times > REPETITIONS { OfferState::GivenUp } else { OfferState::Sent { times, next: now } };
         Self { offer, state, wanted: false, sent_at: Some(sent_at), held_until: None }
     }
 
-    /// The agent said which hash it holds.
+    /// Records the hash that the agent reported.
     pub(super) fn reported(&mut self, hash: &[u8]) {
         let same = hash == self.offer.digest();
         self.state = match self.state {
             OfferState::Due if same => OfferState::Settled { times: 0 },
             OfferState::Sent { times, .. } if same => OfferState::Settled { times },
             OfferState::GivenUp if same => OfferState::Settled { times: REPETITIONS + 1 },
-            OfferState::Settled { times } if !same => self.again(times),
+            OfferState::Settled { times } if !same => self.retry_state(times),
             other => other,
         };
     }
 
-    /// RCFG-8 holds again, with the pauses and the bound that this offer has already earned.
-    fn again(&self, times: u8) -> OfferState {
+    /// The state when RCFG-8 applies again, keeping the offer's backoff and attempt count.
+    fn retry_state(&self, times: u8) -> OfferState {
         match self.sent_at {
             None => OfferState::Due,
             Some(_) if times > REPETITIONS => OfferState::GivenUp,
-            Some(sent) => OfferState::Sent { times, next: sent + pause(times.max(1)) },
+            Some(sent) => OfferState::Sent { times, next: sent + retry_delay(times.max(1)) },
         }
     }
 
-    /// The agent is back on a new connection: an offer that went down with the old one is due at once, but it
+    /// After a reconnect, an offer that was lost with the old connection is due immediately. The lost attempt still
     /// counts.
     pub(super) fn reconnected(&mut self, now: Moment) {
         if let OfferState::Sent { times, .. } = self.state {
@@ -248,7 +249,7 @@ impl<T: Hashed> Offering<T> {
         }
     }
 
-    /// Whether the offer belongs into a message that leaves now.
+    /// Whether the offer belongs in a message sent at `now`.
     pub(super) fn is_due(&mut self, now: Moment) -> bool {
         match self.state {
             OfferState::Due => true,
@@ -262,17 +263,17 @@ impl<T: Hashed> Offering<T> {
         }
     }
 
-    /// The offer left.
+    /// Records that the offer was sent.
     pub(super) fn sent(&mut self, now: Moment) {
         let times = match self.state {
             OfferState::Sent { times, .. } => times.saturating_add(1),
             _ => 1,
         };
         self.sent_at = Some(now);
-        self.state = OfferState::Sent { times, next: now + pause(times) };
+        self.state = OfferState::Sent { times, next: now + retry_delay(times) };
     }
 
-    /// When to look again without being told anything.
+    /// The next deadline, if any.
     pub(super) fn timeout(&self) -> Option<Moment> {
         match self.state {
             OfferState::Sent { next, .. } => Some(next).max(self.held_until),

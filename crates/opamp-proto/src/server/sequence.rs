@@ -1,44 +1,43 @@
-//! Sequence numbers: what one more number says about what was missed (SEQ-2), and two senders behind one
-//! instance_uid (DUP-4).
+//! Sequence number tracking: detects missed messages (SEQ-2) and two senders that share an `instance_uid` (DUP-4).
 
-/// How a number follows the last one.
+/// How a sequence number relates to the previous one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// The first number of this session, whatever it is: 0, 1 and 2 are all seen in the field.
+    /// The first number of this session. Any value is accepted: real agents start at 0, 1 or 2.
     First,
     /// Exactly one more than the last.
     Next,
-    /// The last one again (RETX-5).
+    /// The same as the last: a retransmission (RETX-5).
     Again,
-    /// Something is missing, or the agent started anew (SEQ-2).
+    /// A message was missed, or the agent restarted (SEQ-2).
     Gap,
 }
 
-/// How often two counters must have alternated before they are two senders. A restart alternates once, a
-/// message that was overtaken on its way twice.
+/// Number of alternations between two counters that indicates two senders. A restart alternates once, a reordered
+/// message twice.
 const ALTERNATIONS: u8 = 4;
 
-/// The numbers of one instance_uid.
+/// Sequence state of one `instance_uid`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sequence {
     last: Option<u64>,
-    /// Where the other counter stands, if the last gap left one behind.
+    /// Last value of the counter that the latest gap left behind.
     other: Option<u64>,
     alternations: u8,
 }
 
 impl Sequence {
-    /// No number yet.
+    /// Creates a tracker that has seen no number.
     pub const fn new() -> Self {
         Self { last: None, other: None, alternations: 0 }
     }
 
-    /// The number received last.
+    /// The last number received.
     pub const fn last(&self) -> Option<u64> {
         self.last
     }
 
-    /// Takes the next number.
+    /// Records the next number.
     pub fn take(&mut self, number: u64) -> Step {
         let Some(last) = self.last.replace(number) else { return Step::First };
         if number == last.wrapping_add(1) {
@@ -47,14 +46,14 @@ impl Sequence {
         if number == last {
             return Step::Again;
         }
-        // The other counter goes on, or a new one begins.
+        // Either the other counter resumes, or a new one starts.
         let resumed = self.other.is_some_and(|other| number == other.wrapping_add(1));
         self.alternations = if resumed { self.alternations.saturating_add(1) } else { 0 };
         self.other = Some(last);
         Step::Gap
     }
 
-    /// Whether two counters have been going on side by side: two agents with one instance_uid (DUP-4).
+    /// Whether two counters are interleaved, which means two agents share one `instance_uid` (DUP-4).
     pub const fn is_interleaved(&self) -> bool {
         self.alternations >= ALTERNATIONS
     }

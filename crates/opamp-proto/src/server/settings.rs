@@ -1,4 +1,4 @@
-//! What sessions are told from outside: how their agent is connected, and what all of a server's have in common.
+//! Session settings: the agent's transport, and settings shared by all sessions of a server.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ pub enum Transport {
     Http,
 }
 
-/// What all sessions of a server share.
+/// Settings shared by all sessions of a server.
 #[derive(Debug, Clone)]
 pub struct SessionSettings {
-    /// What the server says it can do. AcceptsStatus is always added (SCAP-5), bits that this version does
-    /// not define are never sent (SCAP-1).
+    /// The server's capabilities. AcceptsStatus is always added (SCAP-5), and bits that this version does not define
+    /// are never sent (SCAP-1).
     pub capabilities: ServerCapabilities,
-    /// How long an unanswered ReportFullState rests before it is asked again on a WebSocket.
+    /// Retry interval for an unanswered ReportFullState request on a WebSocket.
     pub full_state_pause: Duration,
 }
 
@@ -37,7 +37,7 @@ impl Default for SessionSettings {
 }
 
 impl SessionSettings {
-    /// The bits as they are sent: what is defined, and AcceptsStatus always (SCAP-1, SCAP-5).
+    /// The capabilities as sent: the defined bits, plus AcceptsStatus (SCAP-1, SCAP-5).
     pub fn announced(&self) -> ServerCapabilities {
         let known = self.capabilities.bits() & !self.capabilities.unknown_bits();
         ServerCapabilities::from_bits(known).with(wire::ServerCapabilities::AcceptsStatus)

@@ -1,4 +1,4 @@
-//! Connecting, losing the connection, being throttled or refused, and coming back.
+//! Connecting, disconnects, throttling, rejections and reconnecting.
 
 use std::time::Duration;
 
@@ -7,29 +7,29 @@ use opamp_proto::wire::{self, ServerErrorResponseType, ServerToAgent};
 
 use crate::agent_driver::*;
 
-/// The pauses before each of the next attempts, when every attempt fails with `failure`.
-fn pauses(seed: u64, count: usize, failure: &Failure) -> Vec<Duration> {
+/// The delays before each of the next attempts when every attempt fails with `failure`.
+fn retry_delays(seed: u64, count: usize, failure: &Failure) -> Vec<Duration> {
     let mut agent = Agent::seeded(settings(Transport::WebSocket), seed);
     agent.input(Input::Start);
     let attempt = |_| {
         if connects(&agent.fail(failure.clone())) == 1 {
             return Duration::ZERO;
         }
-        let pause = agent.pause();
-        assert_eq!(connects(&agent.advance(pause)), 1);
-        pause
+        let delay = agent.next_delay();
+        assert_eq!(connects(&agent.advance(delay)), 1);
+        delay
     };
     (0..count).map(attempt).collect()
 }
 
 #[test]
-fn estab_5_c31_c33_failed_attempts_are_spaced_by_doubling_pauses_with_full_jitter() {
+fn estab_5_c31_c33_backoff_doubles_with_full_jitter() {
     let mut longest = [Duration::ZERO; 9];
     let mut shortest = [Duration::MAX; 9];
     for seed in 0..200 {
-        for (index, pause) in pauses(seed, 9, &broken()).into_iter().enumerate() {
-            longest[index] = longest[index].max(pause);
-            shortest[index] = shortest[index].min(pause);
+        for (index, delay) in retry_delays(seed, 9, &broken()).into_iter().enumerate() {
+            longest[index] = longest[index].max(delay);
+            shortest[index] = shortest[index].min(delay);
         }
     }
     for (index, ceiling) in [1, 2, 4, 8, 16, 32, 60, 60, 60].into_iter().enumerate() {
@@ -40,100 +40,101 @@ fn estab_5_c31_c33_failed_attempts_are_spaced_by_doubling_pauses_with_full_jitte
 }
 
 #[test]
-fn c31_an_unreachable_server_over_http_is_tried_with_growing_pauses_and_the_same_bytes() {
+fn c31_http_retries_back_off_and_resend_the_same_bytes() {
     let mut agent = Agent::new(settings(Transport::Http));
     let first = payloads(&agent.input(Input::Start));
     let mut attempts = 0;
     let end = agent.now + secs(600);
     while agent.now < end {
         agent.fail(broken());
-        let pause = agent.pause();
-        assert_eq!(payloads(&agent.advance(pause)), first);
+        let delay = agent.next_delay();
+        assert_eq!(payloads(&agent.advance(delay)), first);
         attempts += 1;
     }
     assert!((10..60).contains(&attempts), "{attempts} attempts in ten minutes");
 }
 
 #[test]
-fn estab_7_an_established_websocket_that_breaks_is_reconnected_at_once() {
+fn estab_7_broken_websocket_reconnects_immediately() {
     let mut agent = Agent::ws_online();
     for _ in 0..5 {
         agent.advance(secs(20));
         let outputs = agent.fail(broken());
         assert_eq!(outputs.last(), Some(&Output::Connect));
         agent.input(Input::Connected);
-        agent.receive(&answer());
+        agent.receive(&ack());
     }
 }
 
 #[test]
-fn estab_8_when_that_attempt_fails_backoff_follows() {
+fn estab_8_failed_immediate_reconnect_backs_off() {
     let mut agent = Agent::ws_online();
     agent.advance(secs(20));
     agent.fail(broken());
     assert_eq!(connects(&agent.fail(broken())), 0);
-    assert!(agent.pause() <= secs(1));
+    assert!(agent.next_delay() <= secs(1));
 }
 
 #[test]
-fn a_connection_that_keeps_breaking_at_once_is_not_tried_in_a_loop() {
+fn flapping_connection_is_not_retried_in_a_tight_loop() {
     let mut agent = Agent::ws_online();
     let start = agent.now;
     let mut connected = 0;
     while agent.now.since(start) < secs(120) {
         let mut outputs = agent.fail(broken());
         if connects(&outputs) == 0 {
-            let pause = agent.pause();
-            outputs = agent.advance(pause);
+            let delay = agent.next_delay();
+            outputs = agent.advance(delay);
         }
         assert_eq!(connects(&outputs), 1);
         agent.input(Input::Connected);
-        agent.receive(&answer());
+        agent.receive(&ack());
         connected += 1;
     }
     assert!(connected < 40, "{connected} connections in two minutes");
 }
 
 #[test]
-fn throttle_2_unavailable_on_a_websocket_is_left_in_good_order_and_returned_to_after_the_stated_time() {
+fn throttle_2_unavailable_closes_websocket_cleanly_and_reconnects_after_retry_delay() {
     let mut agent = Agent::ws_online();
     let outputs = agent.receive(&unavailable(secs(100)));
     assert_eq!(
         report(&outputs),
-        with(1, |message| message.agent_disconnect = Some(wire::AgentDisconnect {}))
+        bare_with(1, |message| message.agent_disconnect = Some(wire::AgentDisconnect {}))
     );
     assert_eq!(outputs.last(), Some(&Output::Close));
     let reason = "the server is unavailable: busy".to_owned();
     assert_eq!(events(&outputs), [Event::Disconnected { reason, next: Restarting::In(secs(100)) }]);
     assert_eq!(agent.fail(Failure::Closed { code: Some(1000), reason: String::new() }), []);
-    assert_eq!(agent.pause(), secs(100));
+    assert_eq!(agent.next_delay(), secs(100));
     assert_eq!(connects(&agent.advance(secs(100))), 1);
 }
 
 #[test]
-fn retx_4_unavailable_over_http_is_followed_by_the_same_bytes_after_the_stated_time() {
+fn retx_4_unavailable_over_http_resends_the_same_bytes_after_retry_delay() {
     let mut agent = Agent::http_online();
     let sent = payloads(&agent.set(Status::Health(health(false))));
     agent.receive(&unavailable(secs(100)));
     agent.set(Status::Description(description("two")));
-    assert_eq!(agent.pause(), secs(100));
+    assert_eq!(agent.next_delay(), secs(100));
     assert_eq!(payloads(&agent.advance(secs(100))), sent);
-    // What changed meanwhile follows it.
-    let outputs = agent.receive(&answer());
-    let expected = with(2, |message| message.agent_description = Some(description("two")));
+    // Changes made in the meantime are sent next.
+    let outputs = agent.receive(&ack());
+    let expected = bare_with(2, |message| message.agent_description = Some(description("two")));
     assert_eq!(report(&outputs), expected);
 }
 
 #[test]
-fn throttle_4_throttle_10_without_a_stated_time_the_pause_is_at_least_30_seconds_and_grows() {
-    let unnamed = [unavailable(Duration::ZERO), ServerToAgent::unavailable(uid().to_bytes(), "busy", 0)];
-    for message in unnamed {
+fn throttle_4_throttle_10_default_throttle_delay_is_at_least_30_seconds_and_grows() {
+    let without_delay =
+        [unavailable(Duration::ZERO), ServerToAgent::unavailable(uid().to_bytes(), "busy", 0)];
+    for message in without_delay {
         let mut agent = Agent::http_online();
         agent.advance(secs(30));
         agent.receive(&message);
-        assert!(agent.pause() >= secs(30), "{:?}", agent.pause());
+        assert!(agent.next_delay() >= secs(30), "{:?}", agent.next_delay());
     }
-    let long: Vec<Duration> = (0..50).map(|seed| pauses(seed, 7, &status(503, None))[6]).collect();
+    let long: Vec<Duration> = (0..50).map(|seed| retry_delays(seed, 7, &status(503, None))[6]).collect();
     assert!(long.iter().all(|pause| (secs(30)..=secs(90)).contains(pause)));
     assert!(long.iter().any(|pause| *pause > secs(60)));
 }
@@ -148,7 +149,7 @@ fn throttle_7_c5_503_and_429_are_obeyed_with_and_without_retry_after() {
                 let mut agent = Agent::new(settings(transport));
                 agent.input(Input::Start);
                 agent.fail(status(code, retry_after));
-                assert!((secs(least)..=secs(most)).contains(&agent.pause()), "{code} {retry_after:?}");
+                assert!((secs(least)..=secs(most)).contains(&agent.next_delay()), "{code} {retry_after:?}");
             }
         }
     }
@@ -161,15 +162,15 @@ fn throttle_8_retry_after_counts_for_one_attempt_only() {
     agent.fail(status(503, Some(secs(500))));
     agent.advance(secs(500));
     agent.fail(broken());
-    assert!(agent.pause() <= secs(2));
+    assert!(agent.next_delay() <= secs(2));
 }
 
 #[test]
-fn a_stated_pause_of_years_is_cut_to_a_day() {
+fn retry_after_is_capped_at_one_day() {
     let mut agent = Agent::new(settings(Transport::Http));
     agent.input(Input::Start);
     agent.fail(status(503, Some(Duration::MAX)));
-    assert_eq!(agent.pause(), secs(86_400));
+    assert_eq!(agent.next_delay(), secs(86_400));
 }
 
 #[test]
@@ -179,22 +180,22 @@ fn c20_401_keeps_the_state_and_is_tried_again_after_at_least_30_seconds() {
         let first = payloads(&agent.input(Input::Start));
         let outputs = agent.fail(status(code, None));
         assert!(matches!(events(&outputs)[..], [Event::Disconnected { .. }]));
-        let pause = agent.pause();
-        assert!(pause >= secs(30), "{code}");
-        assert_eq!(payloads(&agent.advance(pause)), first);
+        let delay = agent.next_delay();
+        assert!(delay >= secs(30), "{code}");
+        assert_eq!(payloads(&agent.advance(delay)), first);
     }
 }
 
 #[test]
-fn a_revoked_agent_that_was_closed_with_1008_does_not_hammer() {
+fn revoked_agent_closed_with_1008_backs_off() {
     let mut agent = Agent::ws_online();
     agent.advance(secs(60));
     agent.fail(Failure::Closed { code: Some(1008), reason: "revoked".to_owned() });
-    assert!(agent.pause() >= secs(30));
+    assert!(agent.next_delay() >= secs(30));
 }
 
 #[test]
-fn c13_a_protocol_violation_is_followed_by_backoff_and_not_by_an_instant_return() {
+fn c13_protocol_violation_backs_off_instead_of_reconnecting_immediately() {
     let mut agent = Agent::ws_online();
     agent.advance(secs(60));
     let outputs = agent.fail(Failure::Protocol("a text message".to_owned()));
@@ -233,7 +234,7 @@ fn retx_1_retx_2_c1_c21_a_request_without_an_answer_is_dropped_and_sent_again_by
     let outputs = agent.advance(secs(30));
     assert_eq!(outputs[0], Output::Abort);
     assert_eq!(payloads(&outputs), Vec::<bytes::Bytes>::new());
-    assert!(agent.pause() <= secs(1));
+    assert!(agent.next_delay() <= secs(1));
     assert_eq!(payloads(&agent.advance(secs(1))), sent);
 }
 
@@ -246,17 +247,17 @@ fn retx_3_a_request_whose_connection_broke_is_sent_again_byte_for_byte() {
 }
 
 #[test]
-fn a_handshake_that_never_ends_is_dropped_and_tried_again() {
+fn handshake_times_out_and_is_retried() {
     let mut agent = Agent::new(settings(Transport::WebSocket));
     agent.input(Input::Start);
     let outputs = agent.advance(secs(30));
     assert_eq!(outputs[0], Output::Abort);
-    let pause = agent.pause();
-    assert_eq!(connects(&agent.advance(pause)), 1);
+    let delay = agent.next_delay();
+    assert_eq!(connects(&agent.advance(delay)), 1);
 }
 
 #[test]
-fn dup_1_dup_2_a_reconnect_leaves_closes_and_only_then_connects() {
+fn dup_1_dup_2_reconnect_disconnects_and_closes_before_connecting() {
     let mut agent = Agent::ws_online();
     let outputs = agent.input(Input::Reconnect);
     assert!(report(&outputs).agent_disconnect.is_some());
@@ -275,13 +276,13 @@ fn dup_1_a_peer_that_does_not_close_is_dropped_before_the_next_connection() {
 }
 
 #[test]
-fn close_1_close_2_close_3_a_stop_sends_agent_disconnect_last_with_what_is_new_then_closes() {
+fn close_1_close_2_close_3_stop_sends_agent_disconnect_with_pending_changes_then_closes() {
     let mut agent = Agent::ws_online();
     agent.flushes = false;
     agent.set(Status::Health(health(false)));
     agent.set(Status::Description(description("two")));
     let outputs = agent.input(Input::Stop);
-    let expected = with(2, |message| {
+    let expected = bare_with(2, |message| {
         message.agent_description = Some(description("two"));
         message.agent_disconnect = Some(wire::AgentDisconnect {});
     });
@@ -326,15 +327,15 @@ fn c4_a_stop_is_bounded_in_every_state() {
 }
 
 #[test]
-fn close_6_over_http_a_stop_waits_for_the_request_in_flight_and_says_goodbye_with_one_more() {
+fn close_6_http_stop_waits_for_in_flight_request_then_sends_agent_disconnect() {
     let mut agent = Agent::http_online();
     agent.advance(secs(30));
     assert_eq!(agent.input(Input::Stop), []);
-    let outputs = agent.receive(&answer());
+    let outputs = agent.receive(&ack());
     assert_eq!(
         report(&outputs),
-        with(2, |message| message.agent_disconnect = Some(wire::AgentDisconnect {}))
+        bare_with(2, |message| message.agent_disconnect = Some(wire::AgentDisconnect {}))
     );
-    let outputs = agent.receive(&answer());
+    let outputs = agent.receive(&ack());
     assert_eq!(outputs.last(), Some(&Output::Stopped));
 }

@@ -26,12 +26,12 @@ fn online() -> Agent {
     let mut agent = resumed(ConnectionState::default());
     agent.input(Input::Start);
     agent.input(Input::Connected);
-    agent.receive(&answer());
+    agent.receive(&ack());
     agent
 }
 
 fn push(agent: &mut Agent, offer: Offers) -> Vec<Output> {
-    agent.receive(&ServerToAgent { connection_settings: Some(offer), ..answer() })
+    agent.receive(&ServerToAgent { connection_settings: Some(offer), ..ack() })
 }
 
 fn prepare(agent: &mut Agent) -> Vec<Output> {
@@ -42,7 +42,7 @@ fn prepare(agent: &mut Agent) -> Vec<Output> {
     agent.input(Input::Timer)
 }
 
-/// Leads the agent up to its first attempt with the offer.
+/// Drives the agent to its first connection attempt with the offered settings.
 fn trying(mut agent: Agent, offer: Offers) -> Agent {
     let hash = offer.hash.clone();
     let status = report(&push(&mut agent, offer)).connection_settings_status.unwrap();
@@ -62,13 +62,13 @@ fn conn_30_a_candidate_is_committed_only_after_the_server_answers() {
     let mut agent = trying(online(), move_to("ws://new"));
     assert_eq!(outcome(&agent.input(Input::Connected)), Outcome::Applying);
     assert_eq!(agent.session.connection_state().accepted, Offers::default());
-    assert_eq!(outcome(&agent.receive(&answer())), Outcome::Applied);
+    assert_eq!(outcome(&agent.receive(&ack())), Outcome::Applied);
     let Action::PersistConnection(state) = agent.actions().remove(0) else { panic!("not stored") };
     assert_eq!((state.accepted, state.candidate), (move_to("ws://new"), None));
 }
 
 #[test]
-fn conn_23_a_refusal_reverts_at_once_and_an_outage_after_three_attempts() {
+fn conn_23_rejection_reverts_immediately_and_outage_after_three_attempts() {
     let tls = Failure::Protocol("untrusted".to_owned());
     for (failure, attempts) in [
         (status(401, None), 1),
@@ -80,7 +80,7 @@ fn conn_23_a_refusal_reverts_at_once_and_an_outage_after_three_attempts() {
         let mut agent = trying(online(), move_to("ws://new"));
         for _ in 1..attempts {
             agent.fail(failure.clone());
-            assert_eq!(connects(&agent.advance(agent.pause())), 1);
+            assert_eq!(connects(&agent.advance(agent.next_delay())), 1);
             assert_eq!(agent.actions(), []);
         }
         assert_eq!(connects(&agent.fail(failure.clone())), 1);
@@ -120,13 +120,13 @@ fn conn_14_a_candidate_is_stored_first_and_tried_first_after_a_crash() {
 }
 
 #[test]
-fn a_heartbeat_change_needs_no_reconnect_and_a_second_offer_waits_its_turn() {
+fn heartbeat_change_needs_no_reconnect_and_second_offer_is_queued() {
     let mut agent = online();
     let opamp = Some(wire::OpAmpConnectionSettings { heartbeat_interval_seconds: 7, ..opamp("ws://old") });
     push(&mut agent, Offers { opamp, ..Offers::default() });
     assert_eq!(push(&mut agent, move_to("ws://new")), []);
     assert!(report(&prepare(&mut agent)).agent_disconnect.is_none());
-    assert_eq!(agent.pause(), secs(7));
+    assert_eq!(agent.next_delay(), secs(7));
     assert!(report(&prepare(&mut agent)).agent_disconnect.is_some());
 }
 
@@ -197,14 +197,14 @@ fn other_1_a_partial_offer_changes_only_what_it_sets() {
 #[test]
 fn csr_5_a_csr_goes_once_to_a_capable_server_and_not_again_after_a_bad_certificate() {
     let mut agent = online();
-    agent.receive(&ServerToAgent { capabilities: 7, ..answer() });
+    agent.receive(&ServerToAgent { capabilities: 7, ..ack() });
     agent
         .session
         .command(agent.now, Command::RequestCertificate { csr: "csr".into(), private_key: "secret".into() });
     assert_eq!(agent.input(Input::Timer), []);
-    let request = report(&agent.receive(&answer())).connection_settings_request.unwrap();
+    let request = report(&agent.receive(&ack())).connection_settings_request.unwrap();
     assert_eq!(request.opamp.unwrap().certificate_request.unwrap().csr, "csr");
-    assert_eq!(agent.receive(&answer()), []);
+    assert_eq!(agent.receive(&ack()), []);
     assert!(!format!("{:?}", agent.session).contains("secret"));
 
     let mut offer = move_to("ws://old");
@@ -214,7 +214,7 @@ fn csr_5_a_csr_goes_once_to_a_capable_server_and_not_again_after_a_bad_certifica
     agent.fail(status(401, None));
     assert!(matches!(agent.actions()[0], Action::CertificateRefused(_)));
     agent.input(Input::Connected);
-    assert_eq!(reports(&agent.receive(&answer())), []);
+    assert_eq!(reports(&agent.receive(&ack())), []);
 }
 
 #[test]
@@ -224,15 +224,15 @@ fn refused_stored_credentials_alternate_with_the_local_ones_only_at_startup() {
     let mut agent = resumed(state.clone());
     agent.input(Input::Start);
     agent.fail(Failure::Protocol("untrusted".to_owned()));
-    agent.advance(agent.pause());
+    agent.advance(agent.next_delay());
     assert_eq!(agent.actions(), []);
     assert_eq!(connects(&agent.fail(status(401, None))), 1);
     agent.fail(broken());
-    assert_eq!(agent.pause(), secs(30));
+    assert_eq!(agent.next_delay(), secs(30));
     agent.advance(secs(30));
     assert_eq!(agent.actions(), [Action::UseLocalSettings, Action::UseAcceptedSettings]);
     agent.input(Input::Connected);
-    agent.receive(&answer());
+    agent.receive(&ack());
     agent.fail(status(401, None));
     assert_eq!((agent.actions(), agent.session.connection_state()), (vec![], &state));
 }
@@ -307,7 +307,7 @@ impl Simulation {
             4 => drop(agent.fail(broken())),
             5 => *self = Self::boot(self.disk.clone()),
             _ if self.endpoint.ends_with("bad") => drop(agent.fail(status(401, None))),
-            3 => drop(agent.receive(&answer())),
+            3 => drop(agent.receive(&ack())),
             _ => {
                 drop(push(agent, move_to(["ws://good", "http://good", "ws://bad", "http://bad"][event - 6])))
             }

@@ -13,7 +13,7 @@ fn message(capability: &str, size: usize) -> CustomMessage {
 
 fn announce(agent: &mut Agent, name: &str) {
     let custom_capabilities = Some(CustomCapabilities { capabilities: vec![name.to_owned()] });
-    agent.receive(&ServerToAgent { custom_capabilities, ..answer() });
+    agent.receive(&ServerToAgent { custom_capabilities, ..ack() });
 }
 
 fn send(agent: &mut Agent, size: usize) -> Result<(), Error> {
@@ -25,7 +25,7 @@ fn cust_8_messages_need_a_capability_that_is_currently_announced() {
     let mut agent = Agent::ws_online();
     agent.session.enable_custom_messages(2);
     for capability in [NAME, "com.example.custom/2"] {
-        agent.receive(&ServerToAgent { custom_message: Some(message(capability, 1)), ..answer() });
+        agent.receive(&ServerToAgent { custom_message: Some(message(capability, 1)), ..ack() });
     }
     assert_eq!(agent.actions(), [Action::CustomMessage(message(NAME, 1))]);
     assert_eq!(send(&mut agent, 1), Err(Error::Unsupported));
@@ -49,6 +49,6 @@ fn custom_messages_wait_in_a_bounded_queue_while_offline() {
     assert_eq!([1, 2, 3].map(|size| send(&mut agent, size)), [Ok(()), Ok(()), Err(Error::QueueFull)]);
     assert_eq!(report(&agent.input(Input::Connected)).custom_message, None);
     let sent: Vec<_> =
-        reports(&agent.receive(&answer())).into_iter().map(|it| it.custom_message.unwrap()).collect();
+        reports(&agent.receive(&ack())).into_iter().map(|it| it.custom_message.unwrap()).collect();
     assert_eq!(sent, [message(NAME, 1), message(NAME, 2)]);
 }

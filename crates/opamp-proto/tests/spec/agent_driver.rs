@@ -1,4 +1,4 @@
-//! Drives an agent session on a virtual clock: the network, the storage and the application are this file.
+//! A test driver for an agent session. Simulates the network, storage and application on a virtual clock.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use opamp_proto::{AgentCapabilities, InstanceUid, Moment, frame};
 
 pub(crate) const UID: [u8; 16] = [7; 16];
 
-/// A session, its clock, and everything it has put out so far.
+/// A session and its virtual clock.
 pub(crate) struct Agent {
     pub(crate) session: AgentSession,
     pub(crate) now: Moment,
@@ -69,19 +69,19 @@ pub(crate) fn config(body: &str) -> wire::AgentConfigMap {
     wire::AgentConfigMap { config_map: [(String::new(), file)].into() }
 }
 
-/// An answer to the agent with its usual instance_uid.
-pub(crate) fn answer() -> ServerToAgent {
+/// A plain acknowledgement addressed to the test agent.
+pub(crate) fn ack() -> ServerToAgent {
     ServerToAgent { capabilities: 0x7f, ..ServerToAgent::acknowledge(uid()) }
 }
 
 pub(crate) fn offer(hash: &'static [u8], body: &str) -> ServerToAgent {
     let config_hash = Bytes::from_static(hash);
     let remote_config = wire::AgentRemoteConfig { config: Some(config(body)), config_hash };
-    ServerToAgent { remote_config: Some(remote_config), ..answer() }
+    ServerToAgent { remote_config: Some(remote_config), ..ack() }
 }
 
 pub(crate) fn report_full_state() -> ServerToAgent {
-    ServerToAgent { flags: wire::ServerToAgentFlags::ReportFullState as u64, ..answer() }
+    ServerToAgent { flags: wire::ServerToAgentFlags::ReportFullState as u64, ..ack() }
 }
 
 pub(crate) fn unavailable(retry_after: Duration) -> ServerToAgent {
@@ -112,14 +112,14 @@ impl Agent {
         Self { session, now: Moment(1_000_000), transport, flushes: true }
     }
 
-    /// A WebSocket agent that is connected and has had its first answer.
+    /// An agent that is connected and has received its first response.
     pub(crate) fn online(settings: Settings) -> Self {
         let mut agent = Self::new(settings);
         agent.input(Input::Start);
         if agent.transport == Transport::WebSocket {
             agent.input(Input::Connected);
         }
-        agent.receive(&answer());
+        agent.receive(&ack());
         agent
     }
 
@@ -168,7 +168,7 @@ impl Agent {
         self.input(Input::ConfigApplied { hash: Bytes::from_static(hash), outcome })
     }
 
-    /// Lets time pass, with every timer at its moment.
+    /// Advances the clock, firing each timer at its deadline.
     pub(crate) fn advance(&mut self, time: Duration) -> Vec<Output> {
         let target = self.now + time;
         let mut outputs = Vec::new();
@@ -187,8 +187,8 @@ impl Agent {
         panic!("the session's timers spin");
     }
 
-    /// How long until the session wants to try again.
-    pub(crate) fn pause(&self) -> Duration {
+    /// Time until the session's next deadline.
+    pub(crate) fn next_delay(&self) -> Duration {
         self.session.poll_timeout().expect("the session waits for something").since(self.now)
     }
 }
@@ -235,7 +235,7 @@ pub(crate) fn connects(outputs: &[Output]) -> usize {
     outputs.iter().filter(|output| **output == Output::Connect).count()
 }
 
-/// A poll or heartbeat: identity, number and capabilities, nothing else (Ambiguity 9).
+/// A poll or heartbeat: only identity, sequence number and capabilities (Ambiguity 9).
 pub(crate) fn bare(number: u64) -> AgentToServer {
     AgentToServer {
         instance_uid: uid().to_bytes(),
@@ -245,8 +245,8 @@ pub(crate) fn bare(number: u64) -> AgentToServer {
     }
 }
 
-/// A bare message is compared after something was added to it.
-pub(crate) fn with(number: u64, change: impl FnOnce(&mut AgentToServer)) -> AgentToServer {
+/// A bare message with `change` applied.
+pub(crate) fn bare_with(number: u64, change: impl FnOnce(&mut AgentToServer)) -> AgentToServer {
     let mut message = bare(number);
     change(&mut message);
     message

@@ -8,7 +8,7 @@ use crate::agent_driver::*;
 fn heartbeat_offer(seconds: u64) -> ServerToAgent {
     let opamp = wire::OpAmpConnectionSettings { heartbeat_interval_seconds: seconds, ..Default::default() };
     let connection_settings = wire::ConnectionSettingsOffers { opamp: Some(opamp), ..Default::default() };
-    ServerToAgent { connection_settings: Some(connection_settings), ..answer() }
+    ServerToAgent { connection_settings: Some(connection_settings), ..ack() }
 }
 
 #[test]
@@ -19,14 +19,14 @@ fn hb_2_hb_3_hb_8_hb_16_a_heartbeat_goes_out_every_30_seconds() {
 }
 
 #[test]
-fn hb_4_the_agents_own_interval_counts_without_an_offer() {
+fn hb_4_configured_interval_applies_without_an_offer() {
     let timing = Timing { heartbeat: secs(7), ..Timing::default() };
     let mut agent = Agent::online(Settings { timing, ..settings(Transport::WebSocket) });
     assert_eq!(reports(&agent.advance(secs(15))), [bare(1), bare(2)]);
 }
 
 #[test]
-fn hb_6_an_offered_interval_counts_at_once() {
+fn hb_6_offered_interval_applies_immediately() {
     let mut agent = Agent::ws_online();
     agent.receive(&heartbeat_offer(5));
     assert_eq!(reports(&agent.advance(secs(16))).len(), 3);
@@ -42,7 +42,7 @@ fn hb_7_an_offered_0_switches_heartbeats_off_and_another_offer_on_again() {
 }
 
 #[test]
-fn hb_11_hb_12_the_interval_counts_from_the_last_message_of_any_kind() {
+fn hb_11_hb_12_interval_restarts_after_any_message() {
     let mut agent = Agent::ws_online();
     agent.advance(secs(20));
     agent.set(Status::Health(health(false)));
@@ -59,7 +59,7 @@ fn hb_1_without_reports_heartbeat_no_heartbeat_is_sent_and_no_offer_starts_one()
 }
 
 #[test]
-fn http_6_http_7_an_agent_with_nothing_to_say_polls_every_30_seconds() {
+fn http_6_http_7_idle_agent_polls_every_30_seconds() {
     let mut agent = Agent::http_online();
     assert_eq!(agent.advance(secs(29)), []);
     assert_eq!(reports(&agent.advance(secs(1))), [bare(1)]);
@@ -99,18 +99,18 @@ fn http_12_while_a_request_is_unanswered_no_other_is_sent() {
     let mut outputs = agent.set(Status::Health(health(false)));
     outputs.extend(agent.advance(secs(29)));
     assert_eq!(reports(&outputs), []);
-    // HTTP-13: but right after the answer.
-    let outputs = agent.receive(&answer());
-    assert_eq!(report(&outputs), with(2, |message| message.health = Some(health(false))));
+    // HTTP-13: the next request follows the response immediately.
+    let outputs = agent.receive(&ack());
+    assert_eq!(report(&outputs), bare_with(2, |message| message.health = Some(health(false))));
 }
 
 #[test]
-fn http_13_a_request_follows_an_answer_at_once_when_there_is_something_to_say() {
+fn http_13_pending_changes_are_sent_immediately_after_a_response() {
     let mut agent = Agent::new(settings(Transport::Http));
     agent.input(Input::Start);
     agent.set(Status::Health(health(false)));
-    let outputs = agent.receive(&answer());
-    assert_eq!(report(&outputs), with(1, |message| message.health = Some(health(false))));
+    let outputs = agent.receive(&ack());
+    assert_eq!(report(&outputs), bare_with(1, |message| message.health = Some(health(false))));
 }
 
 #[test]

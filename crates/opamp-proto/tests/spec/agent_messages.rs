@@ -1,4 +1,4 @@
-//! What an agent does with a message from the server beside offers: identity, commands, junk.
+//! Handling of server messages other than offers: identity, commands and malformed input.
 
 use opamp_proto::agent::{Event, Failure, Input, Output, Saved, Settings, Transport};
 use opamp_proto::wire::{self, AgentCapabilities as Bit, AgentToServerFlags, ServerToAgent};
@@ -12,7 +12,7 @@ fn other_uid() -> InstanceUid {
 
 fn identification(bytes: &[u8]) -> ServerToAgent {
     let new_instance_uid = bytes::Bytes::copy_from_slice(bytes);
-    ServerToAgent { agent_identification: Some(wire::AgentIdentification { new_instance_uid }), ..answer() }
+    ServerToAgent { agent_identification: Some(wire::AgentIdentification { new_instance_uid }), ..ack() }
 }
 
 fn restart(kind: i32) -> ServerToAgent {
@@ -24,23 +24,23 @@ fn uid_14_uid_15_a_new_instance_uid_is_stored_first_and_used_from_then_on() {
     let mut agent = Agent::ws_online();
     let outputs = agent.receive(&identification(&[9; 16]));
     let stored = Output::Persist(Saved { instance_uid: other_uid(), remote_config: None });
-    let told = Output::Event(Event::InstanceUidChanged { old: uid(), new: other_uid() });
-    assert_eq!(outputs, [stored, told]);
+    let event = Output::Event(Event::InstanceUidChanged { old: uid(), new: other_uid() });
+    assert_eq!(outputs, [stored, event]);
     let outputs = agent.advance(secs(30));
-    assert_eq!(report(&outputs), with(1, |message| message.instance_uid = other_uid().to_bytes()));
+    assert_eq!(report(&outputs), bare_with(1, |message| message.instance_uid = other_uid().to_bytes()));
     let Some(Output::Send { instance_uid, .. }) = outputs.last() else { panic!("{outputs:?}") };
     assert_eq!(*instance_uid, other_uid(), "HTTP-22: what a header says is what the body says");
 }
 
 #[test]
-fn uid_12_answers_to_the_old_instance_uid_are_still_heard() {
+fn uid_12_responses_to_the_old_instance_uid_are_still_accepted() {
     let mut agent = Agent::ws_online();
     agent.receive(&identification(&[9; 16]));
     assert_eq!(reports(&agent.receive(&report_full_state())).len(), 1);
 }
 
 #[test]
-fn uid_16_a_new_instance_uid_of_another_length_is_left_out() {
+fn uid_16_invalid_new_instance_uid_is_ignored() {
     for bytes in [vec![9; 15], vec![9; 17], vec![0; 16]] {
         let mut agent = Agent::ws_online();
         let outputs = agent.receive(&identification(&bytes));
@@ -50,13 +50,13 @@ fn uid_16_a_new_instance_uid_of_another_length_is_left_out() {
 }
 
 #[test]
-fn uid_9_uid_10_an_agent_that_wants_an_identity_says_so_until_it_has_one_and_stores_only_that() {
+fn uid_9_uid_10_instance_uid_is_requested_until_assigned_and_only_then_stored() {
     let mut agent = Agent::new(Settings { request_instance_uid: true, ..settings(Transport::Http) });
     let outputs = agent.input(Input::Start);
     let flag = AgentToServerFlags::RequestInstanceUid as u64;
     assert_eq!(report(&outputs).flags, flag);
     assert_eq!(saved(&outputs), []);
-    agent.receive(&answer());
+    agent.receive(&ack());
     assert_eq!(report(&agent.advance(secs(30))).flags, flag);
     let outputs = agent.receive(&identification(&[9; 16]));
     assert_eq!(saved(&outputs).len(), 1);
@@ -79,7 +79,7 @@ fn uid_6_the_first_process_stores_its_identity_and_the_next_one_keeps_it() {
 }
 
 #[test]
-fn uid_13_a_message_for_another_agent_is_left_out() {
+fn uid_13_message_for_another_agent_is_ignored() {
     let mut agent = Agent::ws_online();
     let message = ServerToAgent { instance_uid: other_uid().to_bytes(), ..restart(0) };
     let outputs = agent.receive(&message);
@@ -96,13 +96,13 @@ fn ws_12_a_message_without_any_field_is_an_acknowledgement() {
 }
 
 #[test]
-fn cmd_2_cmd_3_a_restart_is_carried_out_and_everything_beside_it_is_left_out() {
+fn cmd_2_cmd_3_restart_command_ignores_the_rest_of_the_message() {
     let mut agent = Agent::ws_online();
     assert_eq!(agent.receive(&restart(0)), [Output::Event(Event::RestartRequested)]);
 }
 
 #[test]
-fn cmd_4_a_restart_that_is_not_supported_is_left_out_and_the_rest_is_done() {
+fn cmd_4_unsupported_command_is_ignored_and_the_rest_is_processed() {
     let capabilities = all_capabilities().without(Bit::AcceptsRestartCommand);
     let lacking = Agent::online(Settings { capabilities, ..settings(Transport::WebSocket) });
     for (mut agent, kind) in [(lacking, 0), (Agent::ws_online(), 77)] {
@@ -113,7 +113,7 @@ fn cmd_4_a_restart_that_is_not_supported_is_left_out_and_the_rest_is_done() {
 }
 
 #[test]
-fn err_1_whatever_stands_beside_an_error_is_left_out() {
+fn err_1_other_fields_of_an_error_response_are_ignored() {
     let mut agent = Agent::ws_online();
     let refusal = ServerToAgent::refuse(uid().to_bytes(), wire::ServerErrorResponseType::Unknown, "x");
     let outputs =
@@ -122,7 +122,7 @@ fn err_1_whatever_stands_beside_an_error_is_left_out() {
 }
 
 #[test]
-fn ws_10_a_malformed_frame_is_left_out_and_the_connection_stays() {
+fn ws_10_malformed_frame_is_ignored_without_disconnecting() {
     let mut agent = Agent::ws_online();
     for junk in [&b""[..], b"\x01", b"\x80", b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", b"\x00\x0a\xff"]
     {
@@ -133,7 +133,7 @@ fn ws_10_a_malformed_frame_is_left_out_and_the_connection_stays() {
 }
 
 #[test]
-fn a_malformed_answer_over_http_counts_as_none() {
+fn malformed_http_response_is_retried() {
     let mut agent = Agent::http_online();
     let sent = payloads(&agent.advance(secs(30)));
     agent.input(Input::Received(bytes::Bytes::from_static(b"<html>")));
@@ -150,12 +150,12 @@ fn interop_4_fields_of_later_versions_are_ignored() {
 }
 
 #[test]
-fn inputs_out_of_turn_do_no_harm() {
+fn out_of_order_inputs_are_harmless() {
     let inputs = [
         Input::Start,
         Input::Connected,
         Input::Sent,
-        Input::Received(frame::encode(&answer())),
+        Input::Received(frame::encode(&ack())),
         Input::Failed(Failure::Broken(String::new())),
         Input::Timer,
         Input::Reconnect,

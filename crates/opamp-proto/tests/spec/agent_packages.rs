@@ -1,4 +1,4 @@
-//! The package sync: its steps, and the rules that every reported status keeps.
+//! Package sync steps, and the invariants of every reported status.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,13 +28,13 @@ fn single(name: &str) -> PackagesAvailable {
     offer(&[(name.to_owned(), "1".to_owned())].into())
 }
 
-fn check(statuses: &PackageStatuses, held: &Versions, offered: &Versions) {
+fn check(statuses: &PackageStatuses, installed: &Versions, offered: &Versions) {
     assert_eq!(statuses.server_provided_all_packages_hash, offer(offered).all_packages_hash);
     assert_eq!(statuses.error_message, "");
-    assert!(held.keys().chain(offered.keys()).all(|name| statuses.packages.contains_key(name)));
+    assert!(installed.keys().chain(offered.keys()).all(|name| statuses.packages.contains_key(name)));
     for (name, status) in &statuses.packages {
         assert_eq!(&status.name, name);
-        assert_eq!(status.agent_has_version, held.get(name).cloned().unwrap_or_default());
+        assert_eq!(status.agent_has_version, installed.get(name).cloned().unwrap_or_default());
         assert_eq!(status.agent_has_hash, status.agent_has_version);
         assert_eq!(status.server_offered_hash, status.server_offered_version);
         assert_eq!(status.server_offered_version.is_empty(), name == "local");
@@ -43,7 +43,7 @@ fn check(statuses: &PackageStatuses, held: &Versions, offered: &Versions) {
         assert_eq!(status.download_details.is_some(), status.status() == State::Downloading);
         if let Some(version) = offered.get(name) {
             assert_eq!(&status.server_offered_version, version);
-            assert!(status.status() != State::Installed || held[name] == *version);
+            assert!(status.status() != State::Installed || installed[name] == *version);
         }
     }
 }
@@ -51,8 +51,9 @@ fn check(statuses: &PackageStatuses, held: &Versions, offered: &Versions) {
 #[test]
 fn pkgstat_2_statuses_are_consistent_under_any_order_of_offers_and_results() {
     let (mut rng, mut sync) = (fastrand::Rng::with_seed(1), PackageSync::default());
-    let (mut held, mut offered) = (Versions::from([("local".to_owned(), "0".to_owned())]), Versions::new());
-    let (mut active, mut seen) = (None, BTreeSet::new());
+    let (mut installed, mut offered) =
+        (Versions::from([("local".to_owned(), "0".to_owned())]), Versions::new());
+    let (mut active, mut states) = (None, BTreeSet::new());
     sync.add_local("local".to_owned(), "0".to_owned(), "0".into());
     sync.offer(Moment(0), offer(&offered));
     for now in (0..5000).map(|second| Moment(second * 1000)) {
@@ -66,13 +67,13 @@ fn pkgstat_2_statuses_are_consistent_under_any_order_of_offers_and_results() {
             2 => sync.set_progress(rng.bool().then(Default::default)),
             3..7 => {
                 if let Some(step) = sync.next_step() {
-                    assert!(step.name != "local" && held.get(&step.name) != offered.get(&step.name));
+                    assert!(step.name != "local" && installed.get(&step.name) != offered.get(&step.name));
                     assert_eq!(active.replace(step), None, "steps overlap");
                 } else if active.is_none() {
                     let done = |name: &String, state| {
                         name == "local"
                             || state == State::InstallFailed
-                            || held.get(name) == offered.get(name)
+                            || installed.get(name) == offered.get(name)
                     };
                     assert!(
                         sync.statuses().packages.iter().all(|(name, status)| done(name, status.status()))
@@ -82,19 +83,19 @@ fn pkgstat_2_statuses_are_consistent_under_any_order_of_offers_and_results() {
             _ => match active.take().map(|step| (step.name, step.offer)) {
                 Some((_, Some(_))) if rng.bool() => sync.finish(now, Err("broken".to_owned())),
                 Some((name, package)) => {
-                    held.remove(&name);
-                    held.extend(package.map(|package| (name, package.version)));
+                    installed.remove(&name);
+                    installed.extend(package.map(|package| (name, package.version)));
                     sync.finish(now, Ok(()));
                 }
                 None => {}
             },
         }
         let statuses = sync.statuses();
-        check(&statuses, &held, &offered);
+        check(&statuses, &installed, &offered);
         assert!(active.iter().all(|step| statuses.packages.contains_key(&step.name)));
-        seen.extend(statuses.packages.values().map(|status| status.status));
+        states.extend(statuses.packages.values().map(|status| status.status));
     }
-    assert_eq!(seen.len(), 5, "every state occurred");
+    assert_eq!(states.len(), 5, "every state occurred");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Remote configuration: what is applied, what is reported, and what is not done twice.
+//! Remote configuration: applying offers, reporting their status, and deduplication.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn apply(hash: &'static [u8], body: &str) -> Output {
     Output::ApplyConfig { hash: Bytes::from_static(hash), config: config(body) }
 }
 
-fn kept(hash: &'static [u8], status: RemoteConfigStatuses, error: &str, interruptions: u32) -> Saved {
+fn saved_state(hash: &'static [u8], status: RemoteConfigStatuses, error: &str, interruptions: u32) -> Saved {
     let config =
         SavedConfig { hash: Bytes::from_static(hash), status, error: error.to_owned(), interruptions };
     Saved { instance_uid: uid(), remote_config: Some(config) }
@@ -33,9 +33,9 @@ fn rcfg_4_rcfg_6_an_offer_is_stored_then_applied_and_reported_as_applying() {
     let mut agent = Agent::ws_online();
     let outputs = agent.receive(&offer(b"h1", "a"));
     let status = status_of(b"h1", RemoteConfigStatuses::Applying, "");
-    let persisted = Output::Persist(kept(b"h1", RemoteConfigStatuses::Applying, "", 0));
+    let persisted = Output::Persist(saved_state(b"h1", RemoteConfigStatuses::Applying, "", 0));
     assert_eq!(outputs[..2], [persisted, apply(b"h1", "a")]);
-    assert_eq!(report(&outputs), with(1, |message| message.remote_config_status = Some(status)));
+    assert_eq!(report(&outputs), bare_with(1, |message| message.remote_config_status = Some(status)));
 }
 
 #[test]
@@ -44,8 +44,8 @@ fn rcfg_3_cfg_8_success_is_reported_as_applied_with_the_new_effective_config() {
     agent.receive(&offer(b"h1", "a"));
     agent.set(opamp_proto::agent::Status::EffectiveConfig(config("a")));
     agent.applied(b"h1", ConfigOutcome::Applied);
-    let outputs = agent.receive(&answer());
-    let expected = with(2, |message| {
+    let outputs = agent.receive(&ack());
+    let expected = bare_with(2, |message| {
         message.effective_config = Some(wire::EffectiveConfig { config_map: Some(config("a")) });
         message.remote_config_status = Some(status_of(b"h1", RemoteConfigStatuses::Applied, ""));
     });
@@ -53,7 +53,7 @@ fn rcfg_3_cfg_8_success_is_reported_as_applied_with_the_new_effective_config() {
 }
 
 #[test]
-fn rcfg_5_rcfg_9_c18_a_failure_has_a_text_and_a_later_success_has_none() {
+fn rcfg_5_rcfg_9_c18_failure_has_an_error_message_and_later_success_clears_it() {
     let mut agent = Agent::ws_online();
     agent.receive(&offer(b"h1", "a"));
     let outputs = agent.applied(b"h1", ConfigOutcome::Failed("no such pipeline".to_owned()));
@@ -68,7 +68,7 @@ fn rcfg_5_rcfg_9_c18_a_failure_has_a_text_and_a_later_success_has_none() {
 }
 
 #[test]
-fn stat_12_the_same_offer_again_is_neither_applied_nor_reported_whatever_became_of_it() {
+fn stat_12_repeated_offer_is_neither_applied_nor_reported() {
     for outcome in [None, Some(ConfigOutcome::Applied), Some(ConfigOutcome::Failed("x".to_owned()))] {
         let mut agent = Agent::ws_online();
         agent.receive(&offer(b"h1", "a"));
@@ -82,16 +82,16 @@ fn stat_12_the_same_offer_again_is_neither_applied_nor_reported_whatever_became_
 }
 
 #[test]
-fn a_server_that_offers_what_the_agent_has_is_told_so_with_the_next_heartbeat() {
+fn repeated_offer_resends_status_with_next_heartbeat() {
     let mut agent = Agent::ws_online();
     agent.receive(&offer(b"h1", "a"));
     agent.applied(b"h1", ConfigOutcome::Applied);
-    agent.receive(&answer());
+    agent.receive(&ack());
     agent.receive(&offer(b"h1", "a"));
     let applied = status_of(b"h1", RemoteConfigStatuses::Applied, "");
     let reminder = report(&agent.advance(Duration::from_secs(30)));
     assert_eq!(reminder.remote_config_status, Some(applied));
-    agent.receive(&answer());
+    agent.receive(&ack());
     assert_eq!(
         report(&agent.advance(Duration::from_secs(30))).remote_config_status,
         None,
@@ -116,7 +116,7 @@ fn the_outcome_of_a_superseded_offer_is_not_reported() {
 }
 
 #[test]
-fn cfg_2_cap_6_an_offer_to_an_agent_that_does_not_accept_it_is_left_out() {
+fn cfg_2_cap_6_offer_is_ignored_without_accepts_remote_config() {
     let capabilities = all_capabilities().without(Bit::AcceptsRemoteConfig);
     let mut agent = Agent::online(Settings { capabilities, ..settings(Transport::WebSocket) });
     let outputs = agent.receive(&offer(b"h1", "a"));
@@ -135,25 +135,25 @@ fn cap_18_without_reports_remote_config_an_offer_is_applied_and_not_reported() {
 #[test]
 fn c29_an_offer_without_a_config_or_with_files_without_a_body_does_no_harm() {
     let mut agent = Agent::ws_online();
-    let nothing = wire::AgentRemoteConfig { config: None, config_hash: Bytes::from_static(b"h1") };
-    let outputs = agent.receive(&ServerToAgent { remote_config: Some(nothing), ..answer() });
+    let missing = wire::AgentRemoteConfig { config: None, config_hash: Bytes::from_static(b"h1") };
+    let outputs = agent.receive(&ServerToAgent { remote_config: Some(missing), ..ack() });
     let status = report(&outputs).remote_config_status.unwrap();
     assert_eq!((status.status, status.last_remote_config_hash), (3, Bytes::from_static(b"h1")));
     assert!(!status.error_message.is_empty());
 
     let empty = wire::AgentRemoteConfig::default();
-    agent.receive(&ServerToAgent { remote_config: Some(empty), ..answer() });
+    agent.receive(&ServerToAgent { remote_config: Some(empty), ..ack() });
 
     let files = [("a".to_owned(), wire::AgentConfigFile::default())].into();
     let config = wire::AgentConfigMap { config_map: files };
     let bodiless =
         wire::AgentRemoteConfig { config: Some(config.clone()), config_hash: Bytes::from_static(b"h2") };
-    let outputs = agent.receive(&ServerToAgent { remote_config: Some(bodiless), ..answer() });
+    let outputs = agent.receive(&ServerToAgent { remote_config: Some(bodiless), ..ack() });
     assert!(outputs.contains(&Output::ApplyConfig { hash: Bytes::from_static(b"h2"), config }));
 }
 
 #[test]
-fn offers_without_a_hash_are_told_apart_by_their_content() {
+fn offers_without_a_hash_are_distinguished_by_content() {
     let mut agent = Agent::ws_online();
     assert!(agent.receive(&offer(b"", "a")).contains(&apply(b"", "a")));
     assert_eq!(agent.receive(&offer(b"", "a")), []);
@@ -161,9 +161,9 @@ fn offers_without_a_hash_are_told_apart_by_their_content() {
 }
 
 #[test]
-fn v10_a_restarted_agent_reports_what_became_of_its_last_configuration() {
+fn v10_restarted_agent_reports_status_of_last_config() {
     for (status, error) in [(RemoteConfigStatuses::Applied, ""), (RemoteConfigStatuses::Failed, "no")] {
-        let saved = Some(kept(b"h1", status, error, 0));
+        let saved = Some(saved_state(b"h1", status, error, 0));
         let mut agent = Agent::new(Settings { saved, ..settings(Transport::Http) });
         let outputs = agent.input(Input::Start);
         assert_eq!(report(&outputs).remote_config_status, Some(status_of(b"h1", status, error)));
@@ -172,15 +172,15 @@ fn v10_a_restarted_agent_reports_what_became_of_its_last_configuration() {
 }
 
 #[test]
-fn an_agent_that_died_while_applying_asks_once_more_and_then_reports_failed() {
-    let first = kept(b"h1", RemoteConfigStatuses::Applying, "", 0);
+fn crash_while_applying_retries_once_then_reports_failed() {
+    let first = saved_state(b"h1", RemoteConfigStatuses::Applying, "", 0);
     let mut agent = Agent::new(Settings { saved: Some(first), ..settings(Transport::Http) });
     let outputs = agent.input(Input::Start);
     assert_eq!(report(&outputs).remote_config_status, Some(RemoteConfigStatus::default()));
     let outputs = agent.receive(&offer(b"h1", "a"));
     assert!(outputs.contains(&apply(b"h1", "a")));
     let second = saved(&outputs).remove(0);
-    assert_eq!(second, kept(b"h1", RemoteConfigStatuses::Applying, "", 1));
+    assert_eq!(second, saved_state(b"h1", RemoteConfigStatuses::Applying, "", 1));
 
     let mut agent = Agent::new(Settings { saved: Some(second), ..settings(Transport::Http) });
     let outputs = agent.input(Input::Start);
@@ -190,7 +190,7 @@ fn an_agent_that_died_while_applying_asks_once_more_and_then_reports_failed() {
 }
 
 #[test]
-fn a_text_that_is_too_long_for_an_operator_is_cut_between_characters() {
+fn long_error_message_is_truncated_at_char_boundary() {
     let mut agent = Agent::ws_online();
     agent.receive(&offer(b"h1", "a"));
     let outputs = agent.applied(b"h1", ConfigOutcome::Failed("ä".repeat(10_000)));

@@ -1,4 +1,4 @@
-//! The chapter on status compression, seen from the server: what is kept, what is missing, when it is asked for.
+//! Status compression on the server side: caching parts, detecting missing state, and requesting the full state.
 
 use opamp_proto::server::{Received, ServerSession, SessionSettings, Transport};
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message};
@@ -12,7 +12,7 @@ struct Server {
 }
 
 impl Server {
-    fn over(transport: Transport) -> Self {
+    fn new(transport: Transport) -> Self {
         Self { session: ServerSession::new(uid(1), transport), settings: SessionSettings::default() }
     }
 
@@ -22,8 +22,8 @@ impl Server {
         self.session.receive(&raw).expect("a well-formed report")
     }
 
-    /// Receives and answers; whether the answer asks for the full state.
-    fn asks(&mut self, at_seconds: u64, report: &Report) -> bool {
+    /// Processes a report and returns whether the reply requests the full state.
+    fn requests_full_state(&mut self, at_seconds: u64, report: &Report) -> bool {
         self.receive(report);
         let now = Moment(at_seconds * 1000);
         self.session.poll_answer(now, &self.settings).expect("every message is answered").full_state
@@ -32,7 +32,7 @@ impl Server {
 
 #[test]
 fn comp_1_an_omitted_part_keeps_its_last_value() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::new(Transport::WebSocket);
     let full = Report::full(0);
     let first = server.receive(&full);
     assert_eq!(
@@ -52,8 +52,8 @@ fn comp_1_an_omitted_part_keeps_its_last_value() {
 }
 
 #[test]
-fn s22_absence_is_no_change_whatever_the_capabilities_say() {
-    let mut server = Server::over(Transport::WebSocket);
+fn s22_omitted_part_is_unchanged_regardless_of_capabilities() {
+    let mut server = Server::new(Transport::WebSocket);
     server.receive(&Report::full(0));
     let without_health = AgentCapabilities::default().with(Bit::ReportsStatus);
     server.receive(&Report::bare(1).capabilities(without_health));
@@ -63,70 +63,70 @@ fn s22_absence_is_no_change_whatever_the_capabilities_say() {
 }
 
 #[test]
-fn s4_full_state_is_asked_for_on_a_gap_and_only_once() {
-    let mut server = Server::over(Transport::Http);
-    assert!(!server.asks(0, &Report::full(0)));
-    assert!(!server.asks(1, &Report::bare(1)));
-    assert!(!server.asks(2, &Report::bare(2)));
-    assert!(server.asks(3, &Report::bare(4)), "seq_2 seq_3 seq_4: 3 is missing");
-    assert!(!server.asks(4, &Report::full(5)), "the full report came");
-    assert!(!server.asks(5, &Report::bare(6)));
+fn s4_full_state_is_requested_once_per_gap() {
+    let mut server = Server::new(Transport::Http);
+    assert!(!server.requests_full_state(0, &Report::full(0)));
+    assert!(!server.requests_full_state(1, &Report::bare(1)));
+    assert!(!server.requests_full_state(2, &Report::bare(2)));
+    assert!(server.requests_full_state(3, &Report::bare(4)), "seq_2 seq_3 seq_4: 3 is missing");
+    assert!(!server.requests_full_state(4, &Report::full(5)), "the full report came");
+    assert!(!server.requests_full_state(5, &Report::bare(6)));
 }
 
 #[test]
-fn seq_4_a_websocket_agent_that_does_not_answer_is_asked_again_after_a_pause() {
-    let mut server = Server::over(Transport::WebSocket);
-    assert!(server.asks(0, &Report::bare(2)), "an unknown agent without a description");
-    assert!(!server.asks(10, &Report::bare(3)), "the full report may be on its way");
-    assert!(server.asks(30, &Report::bare(4)));
-    assert!(!server.asks(31, &Report::full(5)));
-    assert!(!server.asks(90, &Report::bare(6)));
+fn seq_4_full_state_request_is_repeated_after_interval_on_websocket() {
+    let mut server = Server::new(Transport::WebSocket);
+    assert!(server.requests_full_state(0, &Report::bare(2)), "an unknown agent without a description");
+    assert!(!server.requests_full_state(10, &Report::bare(3)), "the full report may be on its way");
+    assert!(server.requests_full_state(30, &Report::bare(4)));
+    assert!(!server.requests_full_state(31, &Report::full(5)));
+    assert!(!server.requests_full_state(90, &Report::bare(6)));
 }
 
 #[test]
-fn a_poller_that_needs_a_moment_is_not_asked_at_each_poll() {
-    let mut server = Server::over(Transport::Http);
-    assert!(server.asks(0, &Report::bare(2)));
+fn slow_polling_agent_is_not_asked_for_full_state_on_every_poll() {
+    let mut server = Server::new(Transport::Http);
+    assert!(server.requests_full_state(0, &Report::bare(2)));
     for second in 1..5 {
-        assert!(!server.asks(second, &Report::bare(2 + second)), "after {second} s");
+        assert!(!server.requests_full_state(second, &Report::bare(2 + second)), "after {second} s");
     }
-    assert!(server.asks(5, &Report::bare(7)));
+    assert!(server.requests_full_state(5, &Report::bare(7)));
 }
 
 #[test]
-fn seq_2_a_restarted_agent_that_reports_everything_is_not_asked() {
-    let mut server = Server::over(Transport::WebSocket);
-    server.asks(0, &Report::full(0));
-    server.asks(1, &Report::bare(1));
-    assert!(!server.asks(2, &Report::full(0)), "it started anew and left nothing out");
+fn seq_2_restarted_agent_with_full_report_gets_no_full_state_request() {
+    let mut server = Server::new(Transport::WebSocket);
+    server.requests_full_state(0, &Report::full(0));
+    server.requests_full_state(1, &Report::bare(1));
+    assert!(!server.requests_full_state(2, &Report::full(0)), "it started anew and left nothing out");
 }
 
 #[test]
-fn seq_3_an_unknown_agent_that_promises_health_and_sends_none_is_asked() {
-    let mut server = Server::over(Transport::WebSocket);
-    assert!(server.asks(0, &Report::full(0).without_health()));
-    let mut honest = Server::over(Transport::WebSocket);
-    let modest = AgentCapabilities::default().with(Bit::ReportsStatus);
-    let report = Report::full(0).without_health().without_effective_config().capabilities(modest);
-    assert!(!honest.asks(0, &report), "what is not promised is not missed");
+fn seq_3_missing_declared_health_triggers_full_state_request() {
+    let mut server = Server::new(Transport::WebSocket);
+    assert!(server.requests_full_state(0, &Report::full(0).without_health()));
+    let mut other = Server::new(Transport::WebSocket);
+    let status_only = AgentCapabilities::default().with(Bit::ReportsStatus);
+    let report = Report::full(0).without_health().without_effective_config().capabilities(status_only);
+    assert!(!other.requests_full_state(0, &report), "what is not promised is not missed");
 }
 
 #[test]
 fn retx_5_a_repeated_message_is_answered_and_processed_once() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::new(Transport::WebSocket);
     server.receive(&Report::full(7));
     assert!(server.session.poll_answer(Moment(0), &server.settings).is_some());
-    let again = server.receive(&Report::full(7));
-    assert!(again.repeated);
-    assert!(!again.is_news());
+    let duplicate = server.receive(&Report::full(7));
+    assert!(duplicate.repeated);
+    assert!(!duplicate.is_news());
     let answer = server.session.poll_answer(Moment(1), &server.settings).expect("each copy is answered");
     assert!(!answer.full_state);
 }
 
 #[test]
 fn seq_2_the_same_number_with_other_content_is_a_gap() {
-    let mut server = Server::over(Transport::WebSocket);
-    server.asks(0, &Report::full(3));
+    let mut server = Server::new(Transport::WebSocket);
+    server.requests_full_state(0, &Report::full(3));
     let received = server.receive(&Report::full(3).unhealthy("disk full").without_description());
     assert!(!received.repeated);
     let answer = server.session.poll_answer(Moment(1), &server.settings).expect("an answer");
@@ -135,18 +135,18 @@ fn seq_2_the_same_number_with_other_content_is_a_gap() {
 
 #[test]
 fn http_6_a_message_with_only_instance_uid_leaves_number_and_capabilities_alone() {
-    let mut server = Server::over(Transport::Http);
-    server.asks(0, &Report::full(41));
+    let mut server = Server::new(Transport::Http);
+    server.requests_full_state(0, &Report::full(41));
     let only_uid = Report::bare(0).capabilities(AgentCapabilities::default());
-    assert!(!server.asks(30, &only_uid));
+    assert!(!server.requests_full_state(30, &only_uid));
     assert_eq!(server.session.sequence_num(), Some(41));
     assert!(server.session.capabilities().has(Bit::ReportsHealth));
-    assert!(!server.asks(60, &Report::bare(42)), "the count goes on where it was");
+    assert!(!server.requests_full_state(60, &Report::bare(42)), "the count goes on where it was");
 }
 
 #[test]
 fn cap_5_changed_capabilities_are_obeyed_and_reported() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::new(Transport::WebSocket);
     server.receive(&Report::full(0));
     let more = AgentCapabilities::from_bits(0xffff | 1 << 40);
     assert!(server.receive(&Report::bare(1).capabilities(more)).capabilities_changed);
@@ -155,28 +155,31 @@ fn cap_5_changed_capabilities_are_obeyed_and_reported() {
 }
 
 #[test]
-fn cap_2_an_agent_that_says_nothing_is_taken_to_report_status_only() {
-    let mut server = Server::over(Transport::WebSocket);
+fn cap_2_unspecified_capabilities_default_to_reports_status() {
+    let mut server = Server::new(Transport::WebSocket);
     server.receive(&Report::full(0).capabilities(AgentCapabilities::default()));
     assert_eq!(server.session.capabilities(), AgentCapabilities::default().with(Bit::ReportsStatus));
 }
 
 #[test]
 fn s7_a_malformed_part_changes_nothing() {
-    let mut server = Server::over(Transport::WebSocket);
-    server.asks(0, &Report::full(0));
+    let mut server = Server::new(Transport::WebSocket);
+    server.requests_full_state(0, &Report::full(0));
     let mut bytes = Report::bare(1).encode();
     bytes.extend([0x2a, 2, 0x0a, 0x7f]); // health whose first field is longer than the message
     let raw = RawAgentToServer::decode(&bytes).expect("the outer message is well formed");
-    let refused = server.session.receive(&raw).expect_err("health is malformed");
-    assert!(refused.to_string().starts_with("health is malformed"), "{refused}");
+    let error = server.session.receive(&raw).expect_err("health is malformed");
+    assert!(error.to_string().starts_with("health is malformed"), "{error}");
     assert_eq!(server.session.sequence_num(), Some(0));
-    assert!(!server.asks(1, &Report::bare(1)), "the number of the refused message was not taken");
+    assert!(
+        !server.requests_full_state(1, &Report::bare(1)),
+        "the number of the refused message was not taken"
+    );
 }
 
 #[test]
 fn scap_3_capabilities_come_first_on_each_connection_and_with_every_http_answer() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::new(Transport::WebSocket);
     let capabilities = |server: &mut Server, number| {
         server.receive(&Report::bare(number));
         server.session.poll_answer(Moment(0), &server.settings).expect("an answer").capabilities.bits()
@@ -202,8 +205,8 @@ fn scap_1_undefined_bits_are_never_announced() {
 
 #[test]
 fn s12_nothing_is_sent_without_a_reason() {
-    let mut server = Server::over(Transport::WebSocket);
-    server.asks(0, &Report::full(0));
+    let mut server = Server::new(Transport::WebSocket);
+    server.requests_full_state(0, &Report::full(0));
     for second in 1..600 {
         assert_eq!(server.session.poll_answer(Moment(second * 1000), &server.settings), None);
     }
@@ -212,8 +215,8 @@ fn s12_nothing_is_sent_without_a_reason() {
 
 #[test]
 fn s2a_2_and_stat_9_the_answer_to_a_heartbeat_holds_instance_uid_alone() {
-    let mut server = Server::over(Transport::WebSocket);
-    server.asks(0, &Report::full(0));
+    let mut server = Server::new(Transport::WebSocket);
+    server.requests_full_state(0, &Report::full(0));
     server.receive(&Report::bare(1));
     let answer = server.session.poll_answer(Moment(1), &server.settings).expect("an answer");
     let decoded = wire::ServerToAgent::decode(answer.encode(false)).expect("a ServerToAgent");
@@ -222,7 +225,7 @@ fn s2a_2_and_stat_9_the_answer_to_a_heartbeat_holds_instance_uid_alone() {
 
 #[test]
 fn uid_11_the_new_instance_uid_is_repeated_until_it_is_used() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::new(Transport::WebSocket);
     assert!(server.receive(&Report::full(0).wants_uid()).wants_uid);
     server.session.rename(uid(2));
     for number in 1..3 {
@@ -237,7 +240,7 @@ fn uid_11_the_new_instance_uid_is_repeated_until_it_is_used() {
 
 #[test]
 fn dup_4_two_counters_side_by_side_are_two_agents() {
-    let mut server = Server::over(Transport::Http);
+    let mut server = Server::new(Transport::Http);
     for number in [100, 7, 101, 8, 102] {
         assert!(!server.receive(&Report::bare(number)).interleaved, "at {number}");
     }
@@ -248,25 +251,25 @@ fn dup_4_two_counters_side_by_side_are_two_agents() {
 
 #[test]
 fn dup_4_a_restart_and_a_lost_message_are_one_agent() {
-    let mut server = Server::over(Transport::Http);
+    let mut server = Server::new(Transport::Http);
     for number in [0, 1, 2, 4, 5, 6, 0, 1, 2, 3, 0, 1, 9, 10] {
         assert!(!server.receive(&Report::bare(number)).interleaved, "at {number}");
     }
 }
 
 #[test]
-fn close_1_a_leaving_agent_is_answered_and_asked_for_nothing() {
-    let mut server = Server::over(Transport::WebSocket);
-    server.asks(0, &Report::full(0));
-    let received = server.receive(&Report::bare(9).leaving());
+fn close_1_disconnecting_agent_gets_reply_without_full_state_request() {
+    let mut server = Server::new(Transport::WebSocket);
+    server.requests_full_state(0, &Report::full(0));
+    let received = server.receive(&Report::bare(9).disconnecting());
     assert!(received.disconnected);
     let answer = server.session.poll_answer(Moment(1), &server.settings).expect("an answer");
     assert!(!answer.full_state, "there is nobody to ask any more");
 }
 
 #[test]
-fn kept_parts_that_are_bulky_take_no_room() {
-    let mut server = Server::over(Transport::WebSocket);
+fn large_parts_are_cached_by_hash() {
+    let mut server = Server::new(Transport::WebSocket);
     let mut report = Report::full(0);
     report.set_effective_config("x".repeat(100_000));
     server.receive(&report);

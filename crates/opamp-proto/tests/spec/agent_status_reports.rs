@@ -1,4 +1,4 @@
-//! The first report, what later ones leave out, and the numbers they carry.
+//! The first status report, compression of later ones, and sequence numbers.
 
 use opamp_proto::agent::{Event, Input, Output, Settings, Status, Transport};
 use opamp_proto::wire::{self, AgentCapabilities as Bit, AgentToServer, ServerCapabilities as ServerBit};
@@ -21,7 +21,7 @@ fn stat_2_stat_4_estab_3_the_first_message_is_a_full_status_report() {
     for transport in [Transport::WebSocket, Transport::Http] {
         let (agent, report) = first_report(transport);
         let components = agent.session.part(opamp_proto::Part::AvailableComponents).unwrap();
-        let expected = with(0, |message| {
+        let expected = bare_with(0, |message| {
             message.agent_description = Some(description("one"));
             message.health = Some(health(true));
             message.effective_config =
@@ -42,17 +42,17 @@ fn estab_4_nothing_else_is_sent_before_the_first_answer() {
     let mut outputs = agent.set(Status::Health(health(false)));
     outputs.extend(agent.advance(secs(29)));
     assert_eq!(reports(&outputs), []);
-    let outputs = agent.receive(&answer());
-    assert_eq!(report(&outputs), with(1, |message| message.health = Some(health(false))));
+    let outputs = agent.receive(&ack());
+    assert_eq!(report(&outputs), bare_with(1, |message| message.health = Some(health(false))));
 }
 
 #[test]
-fn estab_4_without_a_first_answer_the_agent_leaves_and_tries_again() {
+fn estab_4_agent_disconnects_and_retries_without_a_first_response() {
     let (mut agent, _) = first_report(Transport::WebSocket);
     let outputs = agent.advance(secs(30));
     assert_eq!(
         report(&outputs),
-        with(1, |message| message.agent_disconnect = Some(wire::AgentDisconnect {}))
+        bare_with(1, |message| message.agent_disconnect = Some(wire::AgentDisconnect {}))
     );
     assert_eq!(outputs.last(), Some(&Output::Close));
     let outputs = agent.fail(broken());
@@ -61,16 +61,16 @@ fn estab_4_without_a_first_answer_the_agent_leaves_and_tries_again() {
 }
 
 #[test]
-fn stat_3_comp_2_comp_4_a_change_is_sent_at_once_whole_and_alone() {
+fn stat_3_comp_2_comp_4_only_the_changed_part_is_sent_immediately_and_in_full() {
     for mut agent in [Agent::ws_online(), Agent::http_online()] {
         let outputs = agent.set(Status::Description(description("two")));
-        let expected = with(1, |message| message.agent_description = Some(description("two")));
+        let expected = bare_with(1, |message| message.agent_description = Some(description("two")));
         assert_eq!(report(&outputs), expected);
     }
 }
 
 #[test]
-fn comp_3_each_of_the_eight_parts_is_left_out_until_it_changes() {
+fn comp_3_each_of_the_eight_parts_is_omitted_until_it_changes() {
     let changes = [
         Status::Description(description("two")),
         Status::Health(health(false)),
@@ -114,20 +114,20 @@ fn a2s_2_health_2_eff_3_cfg_9_c23_a_status_that_did_not_change_sends_nothing() {
 }
 
 #[test]
-fn stat_12_a_change_and_its_undoing_while_offline_send_nothing_of_it() {
+fn stat_12_reverted_change_is_not_sent() {
     let mut agent = Agent::http_online();
     agent.advance(secs(30));
     agent.set(Status::Health(health(false)));
     agent.set(Status::Health(health(true)));
-    assert_eq!(reports(&agent.receive(&answer())), []);
+    assert_eq!(reports(&agent.receive(&ack())), []);
 }
 
 #[test]
-fn stat_1_stat_12_stat_13_an_answer_without_news_is_not_answered() {
+fn stat_1_stat_12_stat_13_plain_acknowledgement_triggers_no_message() {
     for transport in [Transport::WebSocket, Transport::Http] {
         let mut agent = Agent::online(settings(transport));
         for _ in 0..10 {
-            assert_eq!(agent.receive(&answer()), []);
+            assert_eq!(agent.receive(&ack()), []);
         }
     }
 }
@@ -143,7 +143,7 @@ fn seq_1_numbers_start_at_0_and_grow_by_1_over_requests_and_connections() {
         assert_eq!(connects(&agent.fail(broken())), 1);
         let outputs = agent.input(Input::Connected);
         numbers.extend(reports(&outputs).iter().map(|report| report.sequence_num));
-        agent.receive(&answer());
+        agent.receive(&ack());
     }
     assert_eq!(numbers, (1..=12).collect::<Vec<u64>>());
 }
@@ -154,9 +154,9 @@ fn stat_5_c2_a_reconnect_repeats_only_what_the_server_may_not_have() {
     agent.set(Status::Health(health(false)));
     agent.fail(broken());
     let outputs = agent.input(Input::Connected);
-    // The broken connection may have lost the health, and the gap in numbers would show only to a good server.
-    assert_eq!(report(&outputs), with(2, |message| message.health = Some(health(false))));
-    agent.receive(&answer());
+    // The broken connection may have lost the health, and not every server detects the sequence gap.
+    assert_eq!(report(&outputs), bare_with(2, |message| message.health = Some(health(false))));
+    agent.receive(&ack());
     agent.advance(secs(20));
     agent.fail(broken());
     let outputs = agent.input(Input::Connected);
@@ -164,10 +164,10 @@ fn stat_5_c2_a_reconnect_repeats_only_what_the_server_may_not_have() {
 }
 
 #[test]
-fn flag_2_c2_report_full_state_is_answered_with_everything_at_once() {
+fn flag_2_c2_report_full_state_triggers_immediate_full_report() {
     for transport in [Transport::WebSocket, Transport::Http] {
         let (mut agent, mut first) = first_report(transport);
-        agent.receive(&answer());
+        agent.receive(&ack());
         if transport == Transport::WebSocket {
             agent.fail(broken());
             agent.input(Input::Connected);
@@ -178,21 +178,21 @@ fn flag_2_c2_report_full_state_is_answered_with_everything_at_once() {
         first.sequence_num = 2;
         assert_eq!(report(&outputs), first);
         assert!(events(&outputs).contains(&Event::FullStateRequested));
-        assert_eq!(reports(&agent.receive(&answer())), [], "once is enough");
+        assert_eq!(reports(&agent.receive(&ack())), [], "once is enough");
     }
 }
 
 #[test]
-fn components_2_components_7_components_travel_by_hash_until_the_server_asks() {
+fn components_2_components_7_only_the_hash_is_sent_until_the_server_requests_components() {
     let (mut agent, first) = first_report(Transport::WebSocket);
     let first = first.available_components.unwrap();
     assert!(first.components.is_empty());
     assert_eq!(first.hash.len(), 32);
     let flags = wire::ServerToAgentFlags::ReportAvailableComponents as u64;
-    let outputs = agent.receive(&wire::ServerToAgent { flags, ..answer() });
+    let outputs = agent.receive(&wire::ServerToAgent { flags, ..ack() });
     let components = [("receiver".to_owned(), wire::ComponentDetails::default())].into();
     let full = wire::AvailableComponents { components, hash: first.hash };
-    assert_eq!(report(&outputs), with(1, |message| message.available_components = Some(full)));
+    assert_eq!(report(&outputs), bare_with(1, |message| message.available_components = Some(full)));
     assert_eq!(report(&agent.advance(secs(30))), bare(2));
 }
 
@@ -217,15 +217,15 @@ fn cap_3_cap_7_cap_1_capabilities_are_in_every_message_with_reports_status_and_n
     for _ in 0..3 {
         let outputs = agent.advance(secs(30));
         assert_eq!(report(&outputs).capabilities, 1);
-        agent.receive(&answer());
+        agent.receive(&ack());
     }
 }
 
 #[test]
-fn cap_4_changed_capabilities_are_sent_at_once_and_open_their_parts() {
+fn cap_4_changed_capabilities_are_sent_immediately_and_enable_their_parts() {
     let mut agent = Agent::online(Settings { capabilities: only(&[]), ..settings(Transport::WebSocket) });
     let outputs = agent.input(Input::SetCapabilities(only(&[Bit::ReportsHealth])));
-    let expected = with(1, |message| {
+    let expected = bare_with(1, |message| {
         message.capabilities = Bit::ReportsHealth as u64 | 1;
         message.health = Some(health(true));
     });
@@ -257,27 +257,27 @@ fn c14_components_1_a_part_without_its_capability_is_never_sent() {
 fn interop_3_a_part_that_the_server_cannot_use_is_no_longer_sent() {
     let mut agent = Agent::ws_online();
     let capabilities = ServerBit::AcceptsStatus as u64;
-    agent.receive(&wire::ServerToAgent { capabilities, ..answer() });
+    agent.receive(&wire::ServerToAgent { capabilities, ..ack() });
     assert_eq!(agent.set(Status::EffectiveConfig(config("new"))), []);
     let packages = wire::PackageStatuses { error_message: "x".to_owned(), ..Default::default() };
     assert_eq!(agent.set(Status::PackageStatuses(packages)), []);
-    // It is sent as soon as a server can use it.
+    // It is sent as soon as the server accepts it.
     let capabilities = (ServerBit::AcceptsStatus as u64) | ServerBit::AcceptsEffectiveConfig as u64;
-    let outputs = agent.receive(&wire::ServerToAgent { capabilities, ..answer() });
+    let outputs = agent.receive(&wire::ServerToAgent { capabilities, ..ack() });
     let effective = wire::EffectiveConfig { config_map: Some(config("new")) };
-    assert_eq!(report(&outputs), with(1, |message| message.effective_config = Some(effective)));
+    assert_eq!(report(&outputs), bare_with(1, |message| message.effective_config = Some(effective)));
 }
 
 #[test]
 fn scap_4_a_later_answer_without_capabilities_changes_nothing() {
     let mut agent = Agent::ws_online();
-    agent.receive(&wire::ServerToAgent { capabilities: 1, ..answer() });
-    agent.receive(&wire::ServerToAgent { capabilities: 0, ..answer() });
+    agent.receive(&wire::ServerToAgent { capabilities: 1, ..ack() });
+    agent.receive(&wire::ServerToAgent { capabilities: 0, ..ack() });
     assert_eq!(agent.session.server_capabilities().bits(), 1);
 }
 
 #[test]
-fn retx_6_retx_7_while_a_message_is_stuck_only_the_latest_state_is_kept() {
+fn retx_6_retx_7_only_latest_state_is_sent_after_a_blocked_write() {
     let mut agent = Agent::ws_online();
     agent.flushes = false;
     agent.set(Status::Health(health(false)));
@@ -287,7 +287,7 @@ fn retx_6_retx_7_while_a_message_is_stuck_only_the_latest_state_is_kept() {
     }
     assert_eq!(agent.advance(secs(300)), [], "no heartbeats are piled up either");
     let outputs = agent.input(Input::Sent);
-    let expected = with(2, |message| {
+    let expected = bare_with(2, |message| {
         message.agent_description = Some(description("four"));
         message.health = Some(health(true));
     });

@@ -1,4 +1,4 @@
-//! The sets of capability bits: every bit is kept, and only defined ones have a meaning.
+//! Capability bit sets: all bits are preserved, and only defined ones are interpreted.
 
 use opamp_proto::wire;
 use opamp_proto::{AgentCapabilities, ServerCapabilities};
@@ -44,7 +44,7 @@ fn interop_6_a_set_made_of_known_bits_has_no_reserved_ones() {
 }
 
 #[test]
-fn names_are_the_specification_s() {
+fn names_match_the_specification() {
     let set = AgentCapabilities::from_bits(0x0000_0901);
     let names = ["ReportsStatus", "AcceptsOpAMPConnectionSettings", "ReportsHealth"];
     assert_eq!(set.names().collect::<Vec<_>>(), names);

@@ -1,4 +1,4 @@
-//! The hash of a configuration: one for equal content, another for any difference.
+//! Configuration hashes are equal for equal content and differ otherwise.
 
 use opamp_proto::hash::{config_hash, sha256};
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap, Message};
@@ -8,7 +8,7 @@ use crate::generators::config_map;
 
 proptest! {
     #[test]
-    fn c24_equal_content_has_one_hash_whatever_order_it_was_put_in(map in config_map(), seed in any::<u64>()) {
+    fn c24_hash_is_independent_of_insertion_order(map in config_map(), seed in any::<u64>()) {
         let mut files: Vec<_> = map.config_map.clone().into_iter().collect();
         let mut rng = fastrand::Rng::with_seed(seed);
         for _ in 0..100 {
@@ -35,7 +35,7 @@ fn one_file(name: &str, body: &str, content_type: &str) -> AgentConfigMap {
 }
 
 #[test]
-fn parts_that_run_together_do_not_hash_alike() {
+fn field_boundaries_affect_the_hash() {
     let hashes =
         [one_file("ab", "c", ""), one_file("a", "bc", ""), one_file("a", "c", "b"), one_file("", "abc", "")]
             .map(|map| config_hash(&map));

@@ -1,4 +1,4 @@
-//! Made-up messages for property tests: every field of AgentToServer, in any combination, with any content.
+//! Proptest strategies that generate every field of AgentToServer, in any combination and with any content.
 
 use std::collections::BTreeMap;
 
@@ -109,12 +109,12 @@ fn remote_config_status() -> impl Strategy<Value = wire::RemoteConfigStatus> {
 /// Fields that are numbers, bytes or empty.
 fn plain() -> impl Strategy<Value = wire::AgentToServer> {
     (bytes(20), any::<u64>(), any::<u64>(), any::<u64>(), any::<bool>()).prop_map(
-        |(instance_uid, sequence_num, capabilities, flags, leaves)| wire::AgentToServer {
+        |(instance_uid, sequence_num, capabilities, flags, disconnect)| wire::AgentToServer {
             instance_uid,
             sequence_num,
             capabilities,
             flags,
-            agent_disconnect: leaves.then_some(wire::AgentDisconnect {}),
+            agent_disconnect: disconnect.then_some(wire::AgentDisconnect {}),
             ..wire::AgentToServer::default()
         },
     )
@@ -153,9 +153,9 @@ pub(crate) fn agent_to_server() -> impl Strategy<Value = wire::AgentToServer> {
     )
 }
 
-/// Encodings that are valid, though not what an encoder of ours writes: two messages run together, which is their
-/// merge, with unknown fields before, between and after them.
-pub(crate) fn odd_encoding() -> impl Strategy<Value = Vec<u8>> {
+/// Valid encodings that our encoder never produces: two concatenated messages, which decode as their merge, with
+/// unknown fields before, between and after them.
+pub(crate) fn non_canonical_encoding() -> impl Strategy<Value = Vec<u8>> {
     (agent_to_server(), option::of(agent_to_server()), vec(unknown_field(), 3)).prop_map(
         |(first, second, unknown)| {
             let mut encoding = unknown[0].clone();
@@ -168,7 +168,7 @@ pub(crate) fn odd_encoding() -> impl Strategy<Value = Vec<u8>> {
     )
 }
 
-/// A field of a later version: any number from 16 up, any type.
+/// An unknown field from a later version: any number from 16 up, any type.
 pub(crate) fn unknown_field() -> impl Strategy<Value = Vec<u8>> {
     let content = prop_oneof![
         any::<u64>().prop_map(|value| (0, varint(value))),
@@ -180,7 +180,7 @@ pub(crate) fn unknown_field() -> impl Strategy<Value = Vec<u8>> {
         .prop_map(|(number, (kind, content))| [varint(number << 3 | kind), content].concat())
 }
 
-/// A Varint, as short as it gets.
+/// A minimal-length varint.
 pub(crate) fn varint(value: u64) -> Vec<u8> {
     let mut out = Vec::new();
     prost::encoding::encode_varint(value, &mut out);

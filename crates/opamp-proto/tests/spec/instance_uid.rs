@@ -1,4 +1,4 @@
-//! The identity of an agent: what is accepted, what is made, and how it is written.
+//! Parsing, generating and formatting `instance_uid`.
 
 use opamp_proto::uid::{InstanceUid, InvalidUid};
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ proptest! {
     }
 
     #[test]
-    fn uid_8_uid_17_what_we_make_is_a_uuid_of_version_7(millis in 0u64..(1 << 48), random in any::<[u8; 10]>()) {
+    fn uid_8_uid_17_generated_value_is_a_uuid_v7(millis in 0u64..(1 << 48), random in any::<[u8; 10]>()) {
         let uid = InstanceUid::generate(millis, random);
         let bytes = uid.as_bytes();
         prop_assert_eq!(bytes[6] >> 4, 7);
@@ -25,15 +25,15 @@ proptest! {
     }
 
     #[test]
-    fn uid_5_different_chance_makes_different_uids(millis in 0u64..(1 << 48), a in any::<[u8; 10]>(), b in any::<[u8; 10]>()) {
-        // Six of the 80 bits give way to version and variant: the upper half of byte 6 and two bits of byte 8.
-        let kept = |r: [u8; 10]| (r[0] & 0x0f, r[1], r[2] & 0x3f, r[3..].to_vec());
+    fn uid_5_different_random_bytes_give_different_uids(millis in 0u64..(1 << 48), a in any::<[u8; 10]>(), b in any::<[u8; 10]>()) {
+        // Version and variant overwrite six of the 80 bits: the upper half of byte 6 and two bits of byte 8.
+        let retained = |r: [u8; 10]| (r[0] & 0x0f, r[1], r[2] & 0x3f, r[3..].to_vec());
         let equal = InstanceUid::generate(millis, a) == InstanceUid::generate(millis, b);
-        prop_assert_eq!(equal, kept(a) == kept(b));
+        prop_assert_eq!(equal, retained(a) == retained(b));
     }
 
     #[test]
-    fn its_text_is_the_canonical_uuid_and_reads_back(bytes in any::<[u8; 16]>()) {
+    fn canonical_uuid_text_round_trips(bytes in any::<[u8; 16]>()) {
         prop_assume!(bytes != [0; 16]);
         let uid = InstanceUid::try_from_slice(&bytes).unwrap();
         let text = uid.to_string();
@@ -44,7 +44,7 @@ proptest! {
 }
 
 #[test]
-fn the_specification_s_own_example_is_accepted_though_it_is_version_1() {
+fn specification_example_is_accepted_despite_being_version_1() {
     let uid: InstanceUid = "f81d4fae-7dec-11d0-a765-00a0c91e6bf6".parse().unwrap();
     assert_eq!(uid.to_string(), "f81d4fae-7dec-11d0-a765-00a0c91e6bf6");
     assert_eq!(uid.as_bytes()[..4], [0xf8, 0x1d, 0x4f, 0xae]);

@@ -1,5 +1,5 @@
-//! What OpAMP says about messages, frames and the small types, one module per clause. Tests are named after the
-//! sentence they prove and begin with its id in docs/CONFORMANCE.md. No test waits, and none needs the network.
+//! OpAMP conformance tests for messages, frames and basic types, with one module per clause. Each test name starts with
+//! its requirement ID from docs/CONFORMANCE.md. No test sleeps or uses the network.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

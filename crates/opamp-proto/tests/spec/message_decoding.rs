@@ -1,34 +1,34 @@
-//! The server's own reader of AgentToServer against the generated decoder: whatever that one takes, ours reads the
-//! same, and broken or hostile bytes end in an error.
+//! Compares the server's partial AgentToServer decoder with the generated one: both must agree on valid input, and
+//! malformed or hostile input must return an error.
 
 use opamp_proto::raw::{Part, RawAgentToServer};
 use opamp_proto::wire::{self, Message};
 use proptest::prelude::*;
 
-use crate::generators::{agent_to_server, odd_encoding, unknown_field, varint};
+use crate::generators::{agent_to_server, non_canonical_encoding, unknown_field, varint};
 
-/// Both readings of the same bytes are one message.
-fn check_equal(raw: &RawAgentToServer<'_>, whole: &wire::AgentToServer) {
-    assert_eq!(raw.instance_uid, &whole.instance_uid[..]);
-    assert_eq!(raw.sequence_num, whole.sequence_num);
-    assert_eq!(raw.capabilities, whole.capabilities);
-    assert_eq!(raw.flags, whole.flags);
-    assert_eq!(raw.agent_disconnect, whole.agent_disconnect.is_some());
+/// Asserts that both decoders produced the same message.
+fn check_equal(raw: &RawAgentToServer<'_>, full: &wire::AgentToServer) {
+    assert_eq!(raw.instance_uid, &full.instance_uid[..]);
+    assert_eq!(raw.sequence_num, full.sequence_num);
+    assert_eq!(raw.capabilities, full.capabilities);
+    assert_eq!(raw.flags, full.flags);
+    assert_eq!(raw.agent_disconnect, full.agent_disconnect.is_some());
     let request = raw.connection_settings_request.as_deref();
-    assert_eq!(request.map(decoded), whole.connection_settings_request);
-    assert_eq!(raw.custom_message.as_deref().map(decoded), whole.custom_message);
+    assert_eq!(request.map(decoded), full.connection_settings_request);
+    assert_eq!(raw.custom_message.as_deref().map(decoded), full.custom_message);
     for part in Part::ALL {
         assert_eq!(raw.check(part), Ok(()), "{part:?}");
         assert_eq!(raw.present().contains(part), raw.part(part).is_some());
     }
-    assert_eq!(raw.part(Part::Description).map(decoded), whole.agent_description);
-    assert_eq!(raw.part(Part::Health).map(decoded), whole.health);
-    assert_eq!(raw.part(Part::EffectiveConfig).map(decoded), whole.effective_config);
-    assert_eq!(raw.part(Part::RemoteConfigStatus).map(decoded), whole.remote_config_status);
-    assert_eq!(raw.part(Part::PackageStatuses).map(decoded), whole.package_statuses);
-    assert_eq!(raw.part(Part::CustomCapabilities).map(decoded), whole.custom_capabilities);
-    assert_eq!(raw.part(Part::AvailableComponents).map(decoded), whole.available_components);
-    assert_eq!(raw.part(Part::ConnectionSettingsStatus).map(decoded), whole.connection_settings_status);
+    assert_eq!(raw.part(Part::Description).map(decoded), full.agent_description);
+    assert_eq!(raw.part(Part::Health).map(decoded), full.health);
+    assert_eq!(raw.part(Part::EffectiveConfig).map(decoded), full.effective_config);
+    assert_eq!(raw.part(Part::RemoteConfigStatus).map(decoded), full.remote_config_status);
+    assert_eq!(raw.part(Part::PackageStatuses).map(decoded), full.package_statuses);
+    assert_eq!(raw.part(Part::CustomCapabilities).map(decoded), full.custom_capabilities);
+    assert_eq!(raw.part(Part::AvailableComponents).map(decoded), full.available_components);
+    assert_eq!(raw.part(Part::ConnectionSettingsStatus).map(decoded), full.connection_settings_status);
 }
 
 fn decoded<M: Message + Default>(bytes: &[u8]) -> M {
@@ -39,13 +39,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn every_message_is_read_as_the_generated_decoder_reads_it(bytes in odd_encoding()) {
+    fn every_message_is_read_as_the_generated_decoder_reads_it(bytes in non_canonical_encoding()) {
         let whole = wire::AgentToServer::decode(&bytes[..]).unwrap();
         check_equal(&RawAgentToServer::decode(&bytes).unwrap(), &whole);
     }
 
     #[test]
-    fn damaged_messages_are_read_alike_or_refused(
+    fn corrupted_messages_decode_identically_or_are_rejected(
         message in agent_to_server(),
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         length in any::<prop::sample::Index>(),
@@ -78,14 +78,14 @@ proptest! {
                     damaged[place] = *value;
                 }
             }
-            let whole = alone(part, &damaged);
+            let whole = single_part_message(part, &damaged);
             let again = RawAgentToServer::decode(&whole).unwrap();
             prop_assert_eq!(again.check(part).is_ok(), decodes(part, &damaged), "{:?}", part);
         }
     }
 
     #[test]
-    fn noise_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         if let Ok(raw) = RawAgentToServer::decode(&bytes) {
             for part in Part::ALL {
                 let _ = raw.check(part);
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn cfg_18_bodies_travel_unchanged(body in prop::collection::vec(any::<u8>(), 0..300), name in "[a-z]{0,6}") {
+    fn cfg_18_bodies_round_trip_unchanged(body in prop::collection::vec(any::<u8>(), 0..300), name in "[a-z]{0,6}") {
         let file = wire::AgentConfigFile { body: body.clone().into(), ..wire::AgentConfigFile::default() };
         let map = wire::AgentConfigMap { config_map: [(name.clone(), file)].into() };
         let again = wire::AgentConfigMap::decode(&map.encode_to_vec()[..]).unwrap();
@@ -123,7 +123,7 @@ fn unknown_fields_inside_a_part_stay_in_its_bytes() {
 }
 
 #[test]
-fn comp_3_exactly_eight_sub_messages_can_be_left_out() {
+fn comp_3_exactly_eight_sub_messages_can_be_omitted() {
     let fields: Vec<&str> = Part::ALL.iter().map(|part| part.field()).collect();
     let expected = [
         "agent_description",
@@ -144,7 +144,7 @@ fn comp_3_exactly_eight_sub_messages_can_be_left_out() {
 }
 
 #[test]
-fn a_poll_by_the_letter_is_bare_and_anything_else_is_not() {
+fn only_a_message_with_just_instance_uid_is_bare() {
     let bare = wire::AgentToServer { instance_uid: vec![7; 16].into(), ..wire::AgentToServer::default() };
     assert!(RawAgentToServer::decode(&bare.encode_to_vec()).unwrap().is_bare());
     let others = [
@@ -175,25 +175,28 @@ fn health_9_components_nest_deeply_and_hostile_nesting_is_refused() {
     let deep = nested_health(40);
     assert_eq!(RawAgentToServer::decode(&deep).unwrap().check(Part::Health), Ok(()));
     let hostile = nested_health(10_000);
-    let refusal = RawAgentToServer::decode(&hostile).unwrap().check(Part::Health).unwrap_err().to_string();
-    assert!(refusal.starts_with("health is malformed: "), "{refusal}");
-    assert!(refusal.len() < 300, "{refusal}");
+    let error = RawAgentToServer::decode(&hostile).unwrap().check(Part::Health).unwrap_err().to_string();
+    assert!(error.starts_with("health is malformed: "), "{error}");
+    assert!(error.len() < 300, "{error}");
 }
 
 #[test]
 fn errors_name_the_field() {
-    let refused = |bytes: &[u8]| RawAgentToServer::decode(bytes).unwrap_err().to_string();
-    assert_eq!(refused(&[2 << 3 | 2, 0]), "AgentToServer is malformed: field 2 must be numeric");
-    assert_eq!(refused(&[1 << 3, 0]), "AgentToServer is malformed: field 1 must not be numeric");
-    assert_eq!(refused(&[1 << 3 | 5, 0, 0, 0, 0]), "AgentToServer is malformed: field 1 has the wrong type");
+    let decode_error = |bytes: &[u8]| RawAgentToServer::decode(bytes).unwrap_err().to_string();
+    assert_eq!(decode_error(&[2 << 3 | 2, 0]), "AgentToServer is malformed: field 2 must be numeric");
+    assert_eq!(decode_error(&[1 << 3, 0]), "AgentToServer is malformed: field 1 must not be numeric");
     assert_eq!(
-        refused(&[1 << 3 | 2, 9, 0]),
+        decode_error(&[1 << 3 | 5, 0, 0, 0, 0]),
+        "AgentToServer is malformed: field 1 has the wrong type"
+    );
+    assert_eq!(
+        decode_error(&[1 << 3 | 2, 9, 0]),
         "AgentToServer is malformed: a field is longer than the message"
     );
 }
 
-/// An AgentToServer with nothing but one part.
-fn alone(part: Part, encoded: &[u8]) -> Vec<u8> {
+/// An AgentToServer that contains only this part.
+fn single_part_message(part: Part, encoded: &[u8]) -> Vec<u8> {
     let number: u32 = match part {
         Part::Description => 3,
         Part::Health => 5,
@@ -230,8 +233,8 @@ fn a_part_of_tiny_elements_is_refused_before_it_fills_the_memory() {
     };
     let check = |bytes: &[u8]| RawAgentToServer::decode(bytes).unwrap().check(Part::Description);
     assert_eq!(check(&part(1024)), Ok(()));
-    let refusal = check(&part(7_900_000)).unwrap_err().to_string();
-    assert_eq!(refusal, "agent_description is malformed: it has 15800000 bytes; the limit is 1048576");
+    let error = check(&part(7_900_000)).unwrap_err().to_string();
+    assert_eq!(error, "agent_description is malformed: it has 15800000 bytes; the limit is 1048576");
 }
 
 #[test]
@@ -242,12 +245,12 @@ fn an_effective_config_of_very_many_files_is_refused_before_it_fills_the_memory(
         wire::EffectiveConfig { config_map: Some(map) }.encode_to_vec()
     };
     let check = |encoded: &[u8]| {
-        let message = alone(Part::EffectiveConfig, encoded);
+        let message = single_part_message(Part::EffectiveConfig, encoded);
         RawAgentToServer::decode(&message).unwrap().check(Part::EffectiveConfig)
     };
     assert_eq!(check(&config(1024)), Ok(()));
-    let refusal = check(&config(1025)).unwrap_err().to_string();
-    assert_eq!(refusal, "effective_config is malformed: it has more than 1024 files");
+    let error = check(&config(1025)).unwrap_err().to_string();
+    assert_eq!(error, "effective_config is malformed: it has more than 1024 files");
     // The merge of two maps has the files of both, and a file without a name and content has two bytes.
     assert!(check(&[config(800), config(800)].concat()).is_err());
     let empty = [10, 0].repeat(1_000_000);

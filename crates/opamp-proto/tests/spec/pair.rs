@@ -1,5 +1,6 @@
-//! Both real machines against each other on a virtual clock: whatever is lost, repeated, late or restarted, in
-//! the end both sides agree on every part and on the remote configuration, and the traffic comes to rest.
+//! Runs the agent and server state machines against each other on a virtual clock. After any loss, duplication, delay
+//! or restart, both sides must converge on every part and on the remote configuration, and traffic must drop to
+//! heartbeats.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,37 +17,37 @@ use proptest::prelude::*;
 
 use crate::agent_driver::{broken, config, description, health, settings, uid};
 
-/// One thing that happens to the two.
+/// A simulation event.
 #[derive(Debug, Clone)]
-enum Happening {
+enum SimEvent {
     /// The agent's state changes.
     Describe(u8),
     Health(u8),
     Run(u8),
-    /// The operator wants another configuration.
+    /// The operator assigns another configuration.
     Offer(u8),
-    /// The application is done with the configuration that it was given last.
+    /// The application finishes applying the latest configuration.
     Applied,
     Failed,
-    /// Some of what is under way arrives.
+    /// Some in-flight messages are delivered.
     ToServer(u8),
     ToAgent(u8),
-    /// The connection breaks, and what was under way is lost. `late`: the server still gets one message of it
-    /// after the next connection is there.
+    /// The connection breaks and in-flight messages are lost. `late`: one of them still reaches the server after the
+    /// next connection is established.
     Break {
         late: bool,
     },
-    /// Something on the way sends the oldest message under way twice.
-    Twice,
+    /// The network duplicates the oldest in-flight message.
+    Duplicate,
     AgentRestarts,
-    /// The server comes back without any memory.
+    /// The server restarts and loses its state.
     ServerRestarts,
     Seconds(u8),
     Reconnect,
 }
 
-fn happening() -> impl Strategy<Value = Happening> {
-    use Happening as H;
+fn sim_event() -> impl Strategy<Value = SimEvent> {
+    use SimEvent as H;
     prop_oneof![
         1 => (0..3u8).prop_map(H::Describe),
         1 => (0..3u8).prop_map(H::Health),
@@ -57,7 +58,7 @@ fn happening() -> impl Strategy<Value = Happening> {
         4 => (1..4u8).prop_map(H::ToServer),
         4 => (1..4u8).prop_map(H::ToAgent),
         2 => any::<bool>().prop_map(|late| H::Break { late }),
-        1 => Just(H::Twice),
+        1 => Just(H::Duplicate),
         1 => Just(H::AgentRestarts),
         1 => Just(H::ServerRestarts),
         3 => (1..90u8).prop_map(H::Seconds),
@@ -65,16 +66,16 @@ fn happening() -> impl Strategy<Value = Happening> {
     ]
 }
 
-struct World {
+struct Simulation {
     transport: Transport,
     now: Moment,
     agent: AgentSession,
     server: ServerSession,
-    rules: SessionSettings,
-    /// What the application would say of itself: description, health, configuration it runs on.
+    server_settings: SessionSettings,
+    /// The application's state: description, health and effective configuration.
     state: (u8, u8, u8),
     stored: Option<Saved>,
-    wanted: Option<Arc<ConfigOffer>>,
+    desired: Option<Arc<ConfigOffer>>,
     applying: Option<Bytes>,
     connecting: bool,
     up: bool,
@@ -87,22 +88,22 @@ struct World {
 }
 
 fn agent(transport: Transport, state: (u8, u8, u8), stored: Option<Saved>) -> AgentSession {
-    let status = vec![described(state.0), healthy(state.1), running(state.2)];
+    let status = vec![description_status(state.0), health_status(state.1), effective_config_status(state.2)];
     let settings = Settings { status, saved: stored, ..settings(transport) };
     AgentSession::new(settings, 7).unwrap()
 }
 
-fn described(value: u8) -> Status {
+fn description_status(value: u8) -> Status {
     Status::Description(description(&format!("agent {value}")))
 }
 
-fn healthy(value: u8) -> Status {
+fn health_status(value: u8) -> Status {
     let mut health = health(value == 0);
     health.status = format!("status {value}");
     Status::Health(health)
 }
 
-fn running(value: u8) -> Status {
+fn effective_config_status(value: u8) -> Status {
     Status::EffectiveConfig(config(&format!("body {value}")))
 }
 
@@ -113,17 +114,17 @@ fn server_side(transport: Transport) -> server::Transport {
     }
 }
 
-impl World {
+impl Simulation {
     fn new(transport: Transport) -> Self {
-        let mut world = Self {
+        let mut sim = Self {
             transport,
             now: Moment(1),
             agent: agent(transport, (0, 0, 0), None),
             server: ServerSession::new(uid(), server_side(transport)),
-            rules: SessionSettings::default(),
+            server_settings: SessionSettings::default(),
             state: (0, 0, 0),
             stored: None,
-            wanted: None,
+            desired: None,
             applying: None,
             connecting: false,
             up: transport == Transport::Http,
@@ -134,18 +135,18 @@ impl World {
             reports: Vec::new(),
             answers: 0,
         };
-        world.tell(Input::Start);
-        world
+        sim.input(Input::Start);
+        sim
     }
 
-    fn tell(&mut self, input: Input) {
+    fn input(&mut self, input: Input) {
         self.agent.handle(self.now, input);
         while let Some(output) = self.agent.poll_output() {
-            self.carry_out(output);
+            self.execute(output);
         }
     }
 
-    fn carry_out(&mut self, output: Output) {
+    fn execute(&mut self, output: Output) {
         match output {
             Output::Persist(saved) => self.stored = Some(saved),
             Output::Connect => {
@@ -161,13 +162,13 @@ impl World {
                 }
             }
             Output::Close => self.closing = true,
-            Output::Abort => self.cut(),
+            Output::Abort => self.drop_connection(),
             Output::ApplyConfig { hash, .. } => self.applying = Some(hash),
             Output::Event(_) | Output::Stopped => {}
         }
     }
 
-    fn cut(&mut self) {
+    fn drop_connection(&mut self) {
         self.to_server.clear();
         self.to_agent.clear();
         self.connecting = false;
@@ -179,7 +180,7 @@ impl World {
         if std::mem::take(&mut self.connecting) {
             self.up = true;
             self.server.attach(self.now, server_side(self.transport));
-            self.tell(Input::Connected);
+            self.input(Input::Connected);
         }
     }
 
@@ -191,8 +192,8 @@ impl World {
             }
         }
         if self.closing && self.to_server.is_empty() {
-            self.cut();
-            self.tell(Input::Failed(Failure::Closed { code: Some(1000), reason: String::new() }));
+            self.drop_connection();
+            self.input(Input::Failed(Failure::Closed { code: Some(1000), reason: String::new() }));
         }
     }
 
@@ -203,11 +204,11 @@ impl World {
         self.push()
     }
 
-    /// What the server has to say now, answers and offers.
+    /// Returns the server's pending replies and offers.
     fn push(&mut self) -> Vec<Bytes> {
         let framed = self.transport == Transport::WebSocket;
         let mut answers = Vec::new();
-        while let Some(answer) = self.server.poll_answer(self.now, &self.rules) {
+        while let Some(answer) = self.server.poll_answer(self.now, &self.server_settings) {
             answers.push(answer.encode(framed));
             if self.transport == Transport::Http {
                 break;
@@ -219,66 +220,66 @@ impl World {
 
     fn deliver_to_agent(&mut self) {
         if let Some(answer) = self.to_agent.pop_front() {
-            self.tell(Input::Received(answer));
+            self.input(Input::Received(answer));
         }
     }
 
-    fn pass(&mut self, seconds: u64) {
+    fn advance(&mut self, seconds: u64) {
         let target = self.now + Duration::from_secs(seconds);
         while let Some(due) = self.agent.poll_timeout().filter(|due| *due <= target) {
             self.now = self.now.max(due);
-            self.tell(Input::Timer);
+            self.input(Input::Timer);
         }
         self.now = target;
     }
 
-    fn happens(&mut self, happening: &Happening) {
-        match *happening {
-            Happening::Describe(value) => {
+    fn apply(&mut self, event: &SimEvent) {
+        match *event {
+            SimEvent::Describe(value) => {
                 self.state.0 = value;
-                self.tell(Input::SetStatus(described(value)));
+                self.input(Input::SetStatus(description_status(value)));
             }
-            Happening::Health(value) => {
+            SimEvent::Health(value) => {
                 self.state.1 = value;
-                self.tell(Input::SetStatus(healthy(value)));
+                self.input(Input::SetStatus(health_status(value)));
             }
-            Happening::Run(value) => {
+            SimEvent::Run(value) => {
                 self.state.2 = value;
-                self.tell(Input::SetStatus(running(value)));
+                self.input(Input::SetStatus(effective_config_status(value)));
             }
-            Happening::Offer(value) => self.offer(value),
-            Happening::Applied => self.outcome(ConfigOutcome::Applied),
-            Happening::Failed => self.outcome(ConfigOutcome::Failed("no".to_owned())),
-            Happening::ToServer(count) => (0..count).for_each(|_| self.deliver_to_server()),
-            Happening::ToAgent(count) => (0..count).for_each(|_| self.deliver_to_agent()),
-            Happening::Break { late } => {
+            SimEvent::Offer(value) => self.offer(value),
+            SimEvent::Applied => self.outcome(ConfigOutcome::Applied),
+            SimEvent::Failed => self.outcome(ConfigOutcome::Failed("no".to_owned())),
+            SimEvent::ToServer(count) => (0..count).for_each(|_| self.deliver_to_server()),
+            SimEvent::ToAgent(count) => (0..count).for_each(|_| self.deliver_to_agent()),
+            SimEvent::Break { late } => {
                 self.late =
                     self.to_server.back().filter(|_| late && self.transport == Transport::WebSocket).cloned();
-                self.cut();
-                self.tell(Input::Failed(broken()));
+                self.drop_connection();
+                self.input(Input::Failed(broken()));
             }
-            Happening::Twice => self.repeat(),
-            Happening::AgentRestarts => {
-                self.cut();
+            SimEvent::Duplicate => self.repeat(),
+            SimEvent::AgentRestarts => {
+                self.drop_connection();
                 self.applying = None;
                 self.agent = agent(self.transport, self.state, self.stored.clone());
-                self.tell(Input::Start);
+                self.input(Input::Start);
             }
-            Happening::ServerRestarts => {
+            SimEvent::ServerRestarts => {
                 self.server = ServerSession::new(uid(), server_side(self.transport));
-                self.server.offer_config(self.wanted.clone());
+                self.server.offer_config(self.desired.clone());
                 self.late = None;
-                self.cut();
-                self.tell(Input::Failed(broken()));
+                self.drop_connection();
+                self.input(Input::Failed(broken()));
             }
-            Happening::Seconds(seconds) => self.pass(seconds.into()),
-            Happening::Reconnect => self.tell(Input::Reconnect),
+            SimEvent::Seconds(seconds) => self.advance(seconds.into()),
+            SimEvent::Reconnect => self.input(Input::Reconnect),
         }
     }
 
     fn offer(&mut self, value: u8) {
-        self.wanted = Some(ConfigOffer::new(config(&format!("wanted {value}"))));
-        self.server.offer_config(self.wanted.clone());
+        self.desired = Some(ConfigOffer::new(config(&format!("wanted {value}"))));
+        self.server.offer_config(self.desired.clone());
         if self.up && self.transport == Transport::WebSocket {
             let pushed = self.push();
             self.to_agent.extend(pushed);
@@ -287,12 +288,11 @@ impl World {
 
     fn outcome(&mut self, outcome: ConfigOutcome) {
         if let Some(hash) = self.applying.take() {
-            self.tell(Input::ConfigApplied { hash, outcome });
+            self.input(Input::ConfigApplied { hash, outcome });
         }
     }
 
-    /// A message that comes again on the way (HTTP: from a proxy), or late from a connection that is gone. Its
-    /// answer finds nobody.
+    /// Delivers a duplicate (HTTP: from a proxy) or a late message from a closed connection. Its reply is discarded.
     fn repeat(&mut self) {
         let again = match self.transport {
             Transport::Http => self.to_server.front().cloned(),
@@ -303,7 +303,7 @@ impl World {
         }
     }
 
-    /// Nothing is lost any more, and the application does its work.
+    /// Runs without message loss while the application applies its configurations.
     fn settle(&mut self, seconds: u64) {
         for _ in 0..seconds / STEP {
             for _ in 0..10 {
@@ -315,11 +315,11 @@ impl World {
                 let pushed = self.push();
                 self.to_agent.extend(pushed);
             }
-            self.pass(STEP);
+            self.advance(STEP);
         }
     }
 
-    fn agrees(&self) -> Result<(), String> {
+    fn check_converged(&self) -> Result<(), String> {
         for part in Part::ALL {
             let Some(ours) = self.agent.part(part).filter(|_| part != Part::PackageStatuses) else {
                 continue;
@@ -329,8 +329,8 @@ impl World {
             }
         }
         let given_up = matches!(self.server.offered(), Some((_, OfferState::GivenUp)));
-        match (&self.wanted, self.server.config_hash()) {
-            // Every offer that was allowed was lost with its connection: an operator sees it.
+        match (&self.desired, self.server.config_hash()) {
+            // If every allowed attempt was lost with its connection, the offer is given up and an operator sees that.
             (Some(wanted), hash) if !given_up && hash != Some(&wanted.hash()[..]) => {
                 Err(format!("{hash:?} is not {wanted:?}"))
             }
@@ -340,25 +340,25 @@ impl World {
     }
 }
 
-/// How far time goes on between two looks at the wires while things settle, in seconds.
+/// Clock step between delivery rounds while settling, in seconds.
 const STEP: u64 = 5;
 
-/// Longest time that anything can take to be mended: the last repetition of an offer that was lost.
-const MENDED: u64 = 2000;
+/// Maximum recovery time in seconds, set by the last retry of a lost offer.
+const MAX_RECOVERY_SECS: u64 = 2000;
 
-fn comes_to_agree(transport: Transport, happenings: &[Happening]) -> Result<(), TestCaseError> {
-    let mut world = World::new(transport);
-    for happening in happenings {
-        world.happens(happening);
+fn converges(transport: Transport, events: &[SimEvent]) -> Result<(), TestCaseError> {
+    let mut sim = Simulation::new(transport);
+    for event in events {
+        sim.apply(event);
     }
-    world.settle(MENDED);
-    prop_assert_eq!(world.agrees(), Ok(()));
+    sim.settle(MAX_RECOVERY_SECS);
+    prop_assert_eq!(sim.check_converged(), Ok(()));
 
-    let (reports, answers) = (world.reports.len(), world.answers);
-    world.settle(300);
-    let quiet = &world.reports[reports..];
+    let (reports, answers) = (sim.reports.len(), sim.answers);
+    sim.settle(300);
+    let quiet = &sim.reports[reports..];
     prop_assert_eq!(quiet.len(), 10, "one heartbeat or poll every 30 seconds: {:?}", quiet);
-    prop_assert_eq!(world.answers - answers, 10, "one answer to each");
+    prop_assert_eq!(sim.answers - answers, 10, "one answer to each");
     for heartbeat in quiet {
         let bare = AgentToServer {
             instance_uid: heartbeat.instance_uid.clone(),
@@ -375,66 +375,67 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn stat_13_over_a_websocket_both_sides_agree_after_any_trouble_and_come_to_rest(
-        happenings in prop::collection::vec(happening(), 0..60)
+    fn stat_13_websocket_peers_converge_and_go_idle_after_any_faults(
+        happenings in prop::collection::vec(sim_event(), 0..60)
     ) {
-        comes_to_agree(Transport::WebSocket, &happenings)?;
+        converges(Transport::WebSocket, &happenings)?;
     }
 
     #[test]
-    fn stat_13_http_10_over_http_both_sides_agree_after_any_trouble_and_come_to_rest(
-        happenings in prop::collection::vec(happening(), 0..60)
+    fn stat_13_http_10_polling_peers_converge_and_go_idle_after_any_faults(
+        happenings in prop::collection::vec(sim_event(), 0..60)
     ) {
-        comes_to_agree(Transport::Http, &happenings)?;
+        converges(Transport::Http, &happenings)?;
     }
 }
 
 #[test]
-fn flag_1_a_server_that_forgot_everything_asks_each_agent_once() {
+fn flag_1_restarted_server_requests_full_state_once() {
     for transport in [Transport::WebSocket, Transport::Http] {
-        let mut world = World::new(transport);
-        world.settle(100);
+        let mut sim = Simulation::new(transport);
+        sim.settle(100);
         let full =
-            |world: &World| world.reports.iter().filter(|report| report.agent_description.is_some()).count();
-        assert_eq!(full(&world), 1);
-        world.happens(&Happening::ServerRestarts);
-        world.settle(300);
-        assert_eq!(full(&world), 2, "one full report more on {transport:?}");
-        assert_eq!(world.agrees(), Ok(()));
+            |sim: &Simulation| sim.reports.iter().filter(|report| report.agent_description.is_some()).count();
+        assert_eq!(full(&sim), 1);
+        sim.apply(&SimEvent::ServerRestarts);
+        sim.settle(300);
+        assert_eq!(full(&sim), 2, "one full report more on {transport:?}");
+        assert_eq!(sim.check_converged(), Ok(()));
     }
 }
 
 #[test]
-fn a_config_status_that_a_server_without_memory_misses_comes_with_the_heartbeat_after_its_offer() {
-    use Happening as H;
-    let mut world = World::new(Transport::WebSocket);
-    world.happens(&H::Offer(0));
-    world.settle(100);
-    // All that the server counts on is new and is lost; remote_config_status alone was received before.
-    for happening in [H::Describe(1), H::Run(1), H::Health(1), H::ServerRestarts] {
-        world.happens(&happening);
+fn restarted_server_gets_config_status_with_heartbeat_after_its_offer() {
+    use SimEvent as H;
+    let mut sim = Simulation::new(Transport::WebSocket);
+    sim.apply(&H::Offer(0));
+    sim.settle(100);
+    // Every part that the server requires has changed and is resent; only remote_config_status was received before the
+    // restart.
+    for event in [H::Describe(1), H::Run(1), H::Health(1), H::ServerRestarts] {
+        sim.apply(&event);
     }
-    world.settle(MENDED);
-    assert_eq!(world.agrees(), Ok(()));
+    sim.settle(MAX_RECOVERY_SECS);
+    assert_eq!(sim.check_converged(), Ok(()));
 }
 
 #[test]
-fn seq_3_an_agent_that_restarted_is_not_asked_for_what_it_has_just_said() {
+fn seq_3_restarted_agent_sends_only_one_full_report() {
     for transport in [Transport::WebSocket, Transport::Http] {
-        let mut world = World::new(transport);
-        world.settle(100);
-        world.happens(&Happening::AgentRestarts);
-        world.settle(100);
-        let full = world.reports.iter().filter(|report| report.agent_description.is_some()).count();
+        let mut sim = Simulation::new(transport);
+        sim.settle(100);
+        sim.apply(&SimEvent::AgentRestarts);
+        sim.settle(100);
+        let full = sim.reports.iter().filter(|report| report.agent_description.is_some()).count();
         assert_eq!(full, 2, "on {transport:?}");
     }
 }
 
 #[test]
-fn a_description_after_a_gap_is_not_taken_for_the_requested_full_state() {
-    use Happening as H;
+fn description_after_a_gap_is_not_mistaken_for_the_requested_full_state() {
+    use SimEvent as H;
     // APPLYING arrives late, after APPLIED, and the request for the full state that it causes is lost.
     let applying = [H::Describe(1), H::Offer(0), H::ToServer(1), H::ToAgent(1), H::Break { late: true }];
-    let applied = [H::ToServer(1), H::ToAgent(1), H::Applied, H::ToServer(2), H::Twice, H::Describe(0)];
-    comes_to_agree(Transport::WebSocket, &[&applying[..], &applied].concat()).unwrap();
+    let applied = [H::ToServer(1), H::ToAgent(1), H::Applied, H::ToServer(2), H::Duplicate, H::Describe(0)];
+    converges(Transport::WebSocket, &[&applying[..], &applied].concat()).unwrap();
 }

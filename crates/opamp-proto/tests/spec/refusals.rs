@@ -1,4 +1,4 @@
-//! Answers that refuse a message, and the one that only says "received".
+//! Error responses and plain acknowledgements.
 
 use bytes::Bytes;
 use opamp_proto::InstanceUid;
@@ -6,8 +6,8 @@ use opamp_proto::wire::{
     RetryInfo, ServerErrorResponse, ServerErrorResponseType, ServerToAgent, server_error_response,
 };
 
-/// Destructures without `..`: a new field of ServerToAgent has to be thought about here.
-fn nothing_but_the_error(answer: ServerToAgent) -> (Bytes, ServerErrorResponse) {
+/// Destructures without `..`, so that a new ServerToAgent field must be considered here.
+fn expect_only_error(response: ServerToAgent) -> (Bytes, ServerErrorResponse) {
     let ServerToAgent {
         instance_uid,
         error_response,
@@ -20,31 +20,31 @@ fn nothing_but_the_error(answer: ServerToAgent) -> (Bytes, ServerErrorResponse) 
         command: None,
         custom_capabilities: None,
         custom_message: None,
-    } = answer
+    } = response
     else {
-        panic!("a field beside error_response is set: {answer:?}")
+        panic!("a field beside error_response is set: {response:?}")
     };
     (instance_uid, error_response.unwrap())
 }
 
 #[test]
-fn err_1_a_refusal_sets_nothing_but_the_error() {
+fn err_1_only_the_error_is_set_in_an_error_response() {
     let uid = Bytes::from_static(&[1, 2, 3]);
-    let answer = ServerToAgent::refuse(uid.clone(), ServerErrorResponseType::BadRequest, "too short");
-    let (to, error) = nothing_but_the_error(answer);
+    let response = ServerToAgent::refuse(uid.clone(), ServerErrorResponseType::BadRequest, "too short");
+    let (to, error) = expect_only_error(response);
     assert_eq!(to, uid);
     let expected = ServerErrorResponse { r#type: 1, error_message: "too short".to_owned(), details: None };
     assert_eq!(error, expected);
 }
 
 #[test]
-fn err_5_throttle_3_only_unavailable_says_when_to_come_back() {
+fn err_5_throttle_3_only_unavailable_has_retry_info() {
     let uid = Bytes::from_static(&[9; 16]);
-    let (_, error) = nothing_but_the_error(ServerToAgent::unavailable(uid.clone(), "full", 5_000_000_000));
+    let (_, error) = expect_only_error(ServerToAgent::unavailable(uid.clone(), "full", 5_000_000_000));
     assert_eq!(error.r#type, 2);
     let retry_info = RetryInfo { retry_after_nanoseconds: 5_000_000_000 };
     assert_eq!(error.details, Some(server_error_response::Details::RetryInfo(retry_info)));
-    let (_, error) = nothing_but_the_error(ServerToAgent::unavailable(uid, "full", 0));
+    let (_, error) = expect_only_error(ServerToAgent::unavailable(uid, "full", 0));
     assert_eq!(error.details, None);
 }
 

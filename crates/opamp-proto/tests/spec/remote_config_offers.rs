@@ -1,4 +1,4 @@
-//! Offers of remote configuration: to whom, when, and how often at most.
+//! Remote configuration offers: eligibility, timing and retry limits.
 
 use std::sync::Arc;
 
@@ -17,26 +17,26 @@ fn offer(body: &'static str) -> Arc<ConfigOffer> {
 struct Server {
     session: ServerSession,
     settings: SessionSettings,
-    number: u64,
+    sequence_num: u64,
 }
 
 impl Server {
-    fn over(transport: Transport) -> Self {
+    fn connected(transport: Transport) -> Self {
         let session = ServerSession::new(uid(1), transport);
-        let mut server = Self { session, settings: SessionSettings::default(), number: 0 };
+        let mut server = Self { session, settings: SessionSettings::default(), sequence_num: 0 };
         server.receive(&Report::full(0));
         server.send(0);
         server
     }
 
     fn receive(&mut self, report: &Report) {
-        let bytes = report.numbered(self.number).encode();
-        self.number += 1;
+        let bytes = report.numbered(self.sequence_num).encode();
+        self.sequence_num += 1;
         let raw = RawAgentToServer::decode(&bytes).expect("a report of ours");
         self.session.receive(&raw).expect("a well-formed report");
     }
 
-    /// What is sent at this second: whether there is a message, and whether it offers a configuration.
+    /// Polls at this second. Returns `None` if nothing is sent, otherwise whether the message offers a configuration.
     fn send(&mut self, second: u64) -> Option<bool> {
         let answer = self.session.poll_answer(Moment(second * 1000), &self.settings)?;
         let message = wire::ServerToAgent::decode(answer.encode(false)).expect("a ServerToAgent");
@@ -45,8 +45,8 @@ impl Server {
 }
 
 #[test]
-fn cfg_10_an_offer_is_pushed_at_once_and_whole() {
-    let mut server = Server::over(Transport::WebSocket);
+fn cfg_10_offer_is_pushed_immediately_with_its_content() {
+    let mut server = Server::connected(Transport::WebSocket);
     let offer = offer("a: 1");
     server.session.offer_config(Some(offer.clone()));
     let answer = server.session.poll_answer(Moment(1000), &server.settings).expect("a push");
@@ -59,7 +59,7 @@ fn cfg_10_an_offer_is_pushed_at_once_and_whole() {
 
 #[test]
 fn http_11_over_http_an_offer_waits_for_the_next_request() {
-    let mut server = Server::over(Transport::Http);
+    let mut server = Server::connected(Transport::Http);
     server.session.offer_config(Some(offer("a: 1")));
     assert_eq!(server.send(1), None);
     assert_eq!(server.session.poll_timeout(), None);
@@ -69,19 +69,19 @@ fn http_11_over_http_an_offer_waits_for_the_next_request() {
 
 #[test]
 fn cfg_3_and_s30_an_agent_without_the_capability_is_offered_nothing() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::connected(Transport::WebSocket);
     server.session.offer_config(Some(offer("a: 1")));
-    let modest = AgentCapabilities::default().with(Bit::ReportsStatus);
-    server.receive(&Report::bare(0).capabilities(modest));
+    let status_only = AgentCapabilities::default().with(Bit::ReportsStatus);
+    server.receive(&Report::bare(0).capabilities(status_only));
     assert_eq!(server.send(1), Some(false), "cap_5 and interop_2: from the message on that says so");
-    let able = modest.with(Bit::AcceptsRemoteConfig);
-    server.receive(&Report::bare(0).capabilities(able));
+    let accepting = status_only.with(Bit::AcceptsRemoteConfig);
+    server.receive(&Report::bare(0).capabilities(accepting));
     assert_eq!(server.send(2), Some(true), "and is offered it when it can");
 }
 
 #[test]
 fn rcfg_8_another_hash_is_answered_with_the_offer() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::connected(Transport::WebSocket);
     server.receive(&Report::bare(0).config_status(b"old", Status::Applied));
     server.send(1);
     server.session.offer_config(Some(offer("a: 1")));
@@ -89,10 +89,10 @@ fn rcfg_8_another_hash_is_answered_with_the_offer() {
 }
 
 #[test]
-fn rcfg_7_a_hash_that_the_agent_holds_is_not_offered() {
+fn rcfg_7_hash_already_reported_by_the_agent_is_not_offered() {
     let offer = offer("a: 1");
     for status in [Status::Applied, Status::Applying, Status::Failed] {
-        let mut server = Server::over(Transport::WebSocket);
+        let mut server = Server::connected(Transport::WebSocket);
         server.receive(&Report::bare(0).config_status(offer.hash(), status));
         server.send(1);
         server.session.offer_config(Some(offer.clone()));
@@ -104,7 +104,7 @@ fn rcfg_7_a_hash_that_the_agent_holds_is_not_offered() {
 
 #[test]
 fn s40_a_failed_hash_is_not_offered_again_while_it_is_reported() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::connected(Transport::WebSocket);
     let offer = offer("a: 1");
     server.session.offer_config(Some(offer.clone()));
     assert_eq!(server.send(1), Some(true));
@@ -115,7 +115,7 @@ fn s40_a_failed_hash_is_not_offered_again_while_it_is_reported() {
     assert!(server.session.config_failed());
 }
 
-/// The seconds at which an offer leaves within a day, asked each second.
+/// Polls every second for a day and returns the seconds at which an offer is sent.
 fn offered_at(server: &mut Server, mut each_second: impl FnMut(&mut Server)) -> Vec<u64> {
     (1..86_400)
         .filter(|second| {
@@ -126,12 +126,12 @@ fn offered_at(server: &mut Server, mut each_second: impl FnMut(&mut Server)) -> 
 }
 
 #[test]
-fn s40_an_unanswered_offer_is_repeated_five_times_with_growing_pauses() {
-    let mut server = Server::over(Transport::WebSocket);
+fn s40_unacknowledged_offer_is_repeated_five_times_with_backoff() {
+    let mut server = Server::connected(Transport::WebSocket);
     server.session.offer_config(Some(offer("a: 1")));
-    let at = offered_at(&mut server, |_| {});
-    assert_eq!(at, [1, 61, 181, 421, 901, 1861]);
-    assert_eq!(at.len(), usize::from(REPETITIONS) + 1);
+    let times = offered_at(&mut server, |_| {});
+    assert_eq!(times, [1, 61, 181, 421, 901, 1861]);
+    assert_eq!(times.len(), usize::from(REPETITIONS) + 1);
     assert_eq!(server.session.offered().map(|(_, state)| state), Some(OfferState::GivenUp));
     assert_eq!(server.session.poll_timeout(), None, "nobody is woken for nothing");
     server.session.offer_config(Some(offer("a: 2")));
@@ -139,22 +139,22 @@ fn s40_an_unanswered_offer_is_repeated_five_times_with_growing_pauses() {
 }
 
 #[test]
-fn rcfg_8_an_agent_that_falls_back_to_another_hash_is_offered_with_the_same_bound() {
-    let mut server = Server::over(Transport::WebSocket);
+fn rcfg_8_retry_limit_also_applies_when_the_agent_reverts() {
+    let mut server = Server::connected(Transport::WebSocket);
     let offer = offer("a: 1");
     server.session.offer_config(Some(offer.clone()));
-    // Each second the agent first says that it applies the offer, then that it runs the old one.
-    let at = offered_at(&mut server, |server| {
+    // Every second, the agent reports APPLYING for the offer and then APPLIED for the old configuration.
+    let times = offered_at(&mut server, |server| {
         server.receive(&Report::bare(0).config_status(offer.hash(), Status::Applying));
         server.receive(&Report::bare(0).config_status(b"old", Status::Applied));
     });
-    assert_eq!(at.len(), usize::from(REPETITIONS) + 1, "{at:?}");
-    assert!(at.windows(2).all(|pair| pair[1] - pair[0] >= 60), "a status may be on its way: {at:?}");
+    assert_eq!(times.len(), usize::from(REPETITIONS) + 1, "{times:?}");
+    assert!(times.windows(2).all(|pair| pair[1] - pair[0] >= 60), "a status may be on its way: {times:?}");
 }
 
 #[test]
-fn a_reconnect_repeats_an_unanswered_offer_at_once_and_counts_it() {
-    let mut server = Server::over(Transport::WebSocket);
+fn reconnect_resends_an_unacknowledged_offer_and_counts_the_attempt() {
+    let mut server = Server::connected(Transport::WebSocket);
     server.session.offer_config(Some(offer("a: 1")));
     assert_eq!(server.send(1), Some(true));
     for second in 2..20 {
@@ -172,10 +172,10 @@ impl Server {
         if let Some(carried) = self.session.carry_out() {
             session.carry_in(Moment(second * 1000), carried);
         }
-        Self { session, settings: SessionSettings::default(), number: 0 }
+        Self { session, settings: SessionSettings::default(), sequence_num: 0 }
     }
 
-    fn come_back(&self, second: u64, report: &Report, offered: Arc<ConfigOffer>) -> Self {
+    fn reconnect(&self, second: u64, report: &Report, offered: Arc<ConfigOffer>) -> Self {
         let mut server = self.next_session(second);
         server.receive(report);
         assert_eq!(server.session.offered(), None, "what was carried over rests until it is wanted");
@@ -185,44 +185,44 @@ impl Server {
 }
 
 #[test]
-fn an_agent_that_falls_over_at_each_offer_is_offered_it_six_times_an_hour() {
-    let mut server = Server::over(Transport::WebSocket);
+fn agent_that_crashes_on_an_offer_gets_it_six_times_an_hour() {
+    let mut server = Server::connected(Transport::WebSocket);
     server.session.offer_config(Some(offer("a: 1")));
     assert_eq!(server.send(1), Some(true));
     for second in 2..20 {
-        server = server.come_back(second, &Report::full(0), offer("a: 1"));
+        server = server.reconnect(second, &Report::full(0), offer("a: 1"));
         assert_eq!(server.send(second), Some(second <= 6), "at {second}");
     }
     assert_eq!(server.session.offered().map(|(_, state)| state), Some(OfferState::GivenUp));
     assert_eq!(server.session.poll_timeout(), None);
-    server = server.come_back(3607, &Report::full(0), offer("a: 1"));
+    server = server.reconnect(3607, &Report::full(0), offer("a: 1"));
     assert_eq!(server.send(3607), Some(true), "an hour later it counts anew");
 }
 
 #[test]
-fn what_an_agent_holds_is_not_offered_when_it_comes_back_and_what_it_lost_is() {
-    let mut server = Server::over(Transport::WebSocket);
-    let held = offer("a: 1");
-    server.session.offer_config(Some(held.clone()));
+fn new_session_offers_config_only_if_the_agent_lost_it() {
+    let mut server = Server::connected(Transport::WebSocket);
+    let config = offer("a: 1");
+    server.session.offer_config(Some(config.clone()));
     assert_eq!(server.send(1), Some(true));
-    server.receive(&Report::bare(0).config_status(held.hash(), Status::Applied));
+    server.receive(&Report::bare(0).config_status(config.hash(), Status::Applied));
     server.send(2);
-    let with_it = Report::full(0).config_status(held.hash(), Status::Applied);
-    let mut settled = server.come_back(3, &with_it, held.clone());
+    let applied_report = Report::full(0).config_status(config.hash(), Status::Applied);
+    let mut settled = server.reconnect(3, &applied_report, config.clone());
     assert_eq!(settled.send(3), Some(false));
     assert_eq!(settled.session.offered().map(|(_, state)| state), Some(OfferState::Settled { times: 1 }));
-    let mut lost = server.come_back(3, &Report::full(0), held);
+    let mut lost = server.reconnect(3, &Report::full(0), config);
     assert_eq!(lost.send(3), Some(true));
 }
 
 #[test]
-fn another_offer_begins_its_own_count_when_the_agent_comes_back() {
-    let mut server = Server::over(Transport::WebSocket);
+fn different_offer_resets_the_attempt_count_in_a_new_session() {
+    let mut server = Server::connected(Transport::WebSocket);
     assert_eq!(server.session.carry_out(), None);
     server.session.offer_config(Some(offer("a: 1")));
     assert_eq!(server.session.carry_out(), None, "it was never sent");
     assert_eq!(server.send(1), Some(true));
-    let mut server = server.come_back(2, &Report::full(0), offer("a: 2"));
+    let mut server = server.reconnect(2, &Report::full(0), offer("a: 2"));
     assert_eq!(server.send(2), Some(true));
     let state = server.session.offered().map(|(_, state)| state);
     assert_eq!(state, Some(OfferState::Sent { times: 1, next: Moment(62_000) }));
@@ -230,7 +230,7 @@ fn another_offer_begins_its_own_count_when_the_agent_comes_back() {
 
 #[test]
 fn retx_9_only_the_latest_offer_is_sent() {
-    let mut server = Server::over(Transport::Http);
+    let mut server = Server::connected(Transport::Http);
     server.session.offer_config(Some(offer("a: 1")));
     let last = offer("a: 2");
     server.session.offer_config(Some(last.clone()));
@@ -241,7 +241,7 @@ fn retx_9_only_the_latest_offer_is_sent() {
 
 #[test]
 fn nothing_is_offered_any_more_when_the_offer_is_withdrawn() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::connected(Transport::WebSocket);
     server.session.offer_config(Some(offer("a: 1")));
     server.session.offer_config(None);
     server.receive(&Report::bare(0));
@@ -251,7 +251,7 @@ fn nothing_is_offered_any_more_when_the_offer_is_withdrawn() {
 
 #[test]
 fn the_same_offer_again_changes_nothing() {
-    let mut server = Server::over(Transport::WebSocket);
+    let mut server = Server::connected(Transport::WebSocket);
     server.session.offer_config(Some(offer("a: 1")));
     assert_eq!(server.send(1), Some(true));
     server.session.offer_config(Some(offer("a: 1")));
@@ -259,30 +259,30 @@ fn the_same_offer_again_changes_nothing() {
 }
 
 #[test]
-fn cap_5_an_agent_that_takes_no_offers_any_more_wakes_nobody() {
-    let modest = AgentCapabilities::default().with(Bit::ReportsStatus);
-    let turns: [fn(&mut Server, AgentCapabilities); 3] = [
-        |server, modest| server.receive(&Report::bare(0).capabilities(modest)),
-        |server, _| server.receive(&Report::bare(0).leaving()),
+fn cap_5_no_timer_is_set_once_the_agent_cannot_receive_offers() {
+    let status_only = AgentCapabilities::default().with(Bit::ReportsStatus);
+    let transitions: [fn(&mut Server, AgentCapabilities); 3] = [
+        |server, status_only| server.receive(&Report::bare(0).capabilities(status_only)),
+        |server, _| server.receive(&Report::bare(0).disconnecting()),
         |server, _| server.session.attach(Moment(100_000), Transport::WebSocket),
     ];
-    for (index, turn) in turns.into_iter().enumerate() {
-        let mut server = Server::over(Transport::WebSocket);
+    for (index, transition) in transitions.into_iter().enumerate() {
+        let mut server = Server::connected(Transport::WebSocket);
         server.session.offer_config(Some(offer("a: 1")));
         assert_eq!(server.send(1), Some(true));
         assert_eq!(server.session.poll_timeout(), Some(Moment(61_000)), "an unanswered offer is repeated");
-        turn(&mut server, modest);
+        transition(&mut server, status_only);
         server.send(100);
         assert_eq!(server.session.poll_timeout(), None, "turn {index}: it would be woken again and again");
     }
 }
 
 #[test]
-fn s40_nothing_is_offered_while_an_agent_that_was_running_may_be_about_to_say_that_it_has_it() {
+fn s40_offer_waits_for_the_status_of_an_already_running_agent() {
     let offer = offer("a: 1");
     let unknown = || {
         let session = ServerSession::new(uid(1), Transport::WebSocket);
-        let mut server = Server { session, settings: SessionSettings::default(), number: 17 };
+        let mut server = Server { session, settings: SessionSettings::default(), sequence_num: 17 };
         server.session.offer_config(Some(offer.clone()));
         server.receive(&Report::bare(0));
         assert_eq!(server.send(0), Some(false), "it is asked for its full state first");
@@ -299,11 +299,11 @@ fn s40_nothing_is_offered_while_an_agent_that_was_running_may_be_about_to_say_th
 
 #[test]
 fn a_repetition_that_waits_for_the_full_state_times_out_when_the_wait_ends() {
-    let mut first = Server::over(Transport::WebSocket);
+    let mut first = Server::connected(Transport::WebSocket);
     first.session.offer_config(Some(offer("a: 1")));
     assert_eq!(first.send(1), Some(true));
     let waiting = || {
-        let mut server = first.come_back(100, &Report::bare(0), offer("a: 1"));
+        let mut server = first.reconnect(100, &Report::bare(0), offer("a: 1"));
         assert_eq!(server.send(100), Some(false));
         assert_eq!(server.session.poll_timeout(), Some(Moment(130_000)));
         server

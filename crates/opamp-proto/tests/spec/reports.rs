@@ -1,4 +1,4 @@
-//! Reports of a made-up agent, for the tests of the server's side. Not a test itself.
+//! A builder for agent reports, used by the server-side tests.
 
 use opamp_proto::wire::{self, Message};
 use opamp_proto::{AgentCapabilities, InstanceUid};
@@ -9,7 +9,7 @@ pub(crate) fn uid(number: u8) -> InstanceUid {
         .expect("16 bytes")
 }
 
-/// One AgentToServer in the making.
+/// An AgentToServer builder.
 #[derive(Clone)]
 pub(crate) struct Report(wire::AgentToServer);
 
@@ -26,7 +26,7 @@ fn attribute(key: &str, value: &str) -> wire::KeyValue {
 }
 
 impl Report {
-    /// Everything an agent has to say.
+    /// A full status report.
     pub(crate) fn full(number: u64) -> Self {
         use wire::AgentCapabilities as Bit;
         let bits = [
@@ -87,8 +87,8 @@ impl Report {
         self
     }
 
-    pub(crate) fn unhealthy(mut self, why: &str) -> Self {
-        self.0.health = Some(wire::ComponentHealth { last_error: why.into(), ..Default::default() });
+    pub(crate) fn unhealthy(mut self, error: &str) -> Self {
+        self.0.health = Some(wire::ComponentHealth { last_error: error.into(), ..Default::default() });
         self
     }
 
@@ -97,7 +97,7 @@ impl Report {
         self
     }
 
-    pub(crate) fn leaving(mut self) -> Self {
+    pub(crate) fn disconnecting(mut self) -> Self {
         self.0.agent_disconnect = Some(wire::AgentDisconnect {});
         self
     }

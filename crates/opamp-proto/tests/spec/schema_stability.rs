@@ -1,4 +1,4 @@
-//! The schema that we compile is the published one, symbol for symbol, and later versions of it do not disturb us.
+//! The compiled schema matches the published one symbol for symbol, and additions from later versions are tolerated.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ fn published() -> BTreeSet<String> {
     SCHEMA.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-/// The symbols of a .proto file in the words of schema.txt.
+/// The symbols of a .proto file, in the format of schema.txt.
 fn symbols(file: &str) -> Vec<String> {
     let mut symbols = Vec::new();
     let mut open: Vec<(&str, &str)> = Vec::new();
@@ -50,8 +50,8 @@ fn schema_1_schema_3_schema_7_no_type_number_or_label_differs_from_the_published
 }
 
 #[test]
-fn schema_2_schema_4_schema_5_schema_8_no_name_is_gone_or_moved() {
-    // Names are kept apart from numbers and types, so that this fails alone when only a name or a place changed.
+fn schema_2_schema_4_schema_5_schema_8_no_name_is_removed_or_moved() {
+    // Compares names without numbers and types, so that only a renamed or moved symbol fails this test.
     let name = |symbol: &String| symbol.split(" = ").next().unwrap_or(symbol).to_owned();
     let ours: BTreeSet<String> =
         FILES.iter().flat_map(|file| symbols(file)).map(|symbol| name(&symbol)).collect();
@@ -76,7 +76,7 @@ fn schema_10_new_fields_of_known_messages_are_tolerated() {
 }
 
 #[test]
-fn schema_12_an_unknown_choice_of_an_enum_is_kept_as_its_number() {
+fn schema_12_unknown_enum_value_is_preserved() {
     let bytes = [varint(2 << 3), varint(4711), varint(3 << 3 | 2), varint(1), vec![b'e']].concat();
     let status = wire::RemoteConfigStatus::decode(&bytes[..]).unwrap();
     assert_eq!((status.status, status.error_message.as_str()), (4711, "e"));
@@ -84,7 +84,7 @@ fn schema_12_an_unknown_choice_of_an_enum_is_kept_as_its_number() {
 }
 
 #[test]
-fn schema_13_an_unknown_choice_of_a_oneof_is_as_if_unset() {
+fn schema_13_unknown_oneof_variant_is_treated_as_unset() {
     let bytes = [varint(15 << 3 | 2), varint(1), vec![1]].concat();
     assert_eq!(wire::AnyValue::decode(&bytes[..]).unwrap(), wire::AnyValue { value: None });
     let known = [bytes, varint(3 << 3), varint(5)].concat();

@@ -167,7 +167,7 @@ fn hash_7_hash_9_hashes_cover_everything_but_the_download_location() {
 }
 
 #[test]
-fn queued_messages_keep_their_order_and_errors_and_commands_travel_alone() {
+fn queued_messages_keep_their_order_and_errors_and_commands_are_sent_alone() {
     for transport in [Transport::WebSocket, Transport::Http] {
         let mut session = connect(transport, &[Bit::AcceptsRestartCommand]);
         let message = |number: u8| wire::CustomMessage {

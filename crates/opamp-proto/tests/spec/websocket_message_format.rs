@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use crate::generators::{agent_to_server, varint};
 
-/// The number zero, written in so many bytes.
+/// Zero as a varint of `length` bytes.
 fn long_zero(length: usize) -> Vec<u8> {
     let mut header = vec![0x80; length];
     header[length - 1] = 0;

@@ -3,7 +3,7 @@
 use opamp_proto::limits::{DEFAULT_MAX_MESSAGE, InvalidLimit, MAX_MESSAGE_CEILING, MessageLimit};
 
 #[test]
-fn a_limit_lies_between_1_byte_and_64_mib() {
+fn limit_must_be_between_1_byte_and_64_mib() {
     assert_eq!(MessageLimit::default().bytes(), 16 * 1024 * 1024);
     assert_eq!(DEFAULT_MAX_MESSAGE, 16 * 1024 * 1024);
     for bytes in [1, MAX_MESSAGE_CEILING] {

@@ -1,5 +1,5 @@
-//! The task of one WebSocket. It owns the connection and its agents and waits for three things: a frame, an errand
-//! in its outbox, and its clock.
+//! The task of one WebSocket. It owns the connection and its agents, and waits for a frame, a command in its outbox, or
+//! its timer.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -17,20 +17,20 @@ use tokio::time::Sleep;
 use yawc::frame::{Frame, OpCode};
 use yawc::{Result as WsResult, WebSocketError};
 
-use super::liveness::{Liveness, Verdict, look_at};
-use super::metered::{Complete, Metered, Socket};
+use super::liveness::{Liveness, Verdict, coalesce};
+use super::metered::{Metered, ReadProgress, Socket};
 use super::ws::{Accepted, Ws, close_frame};
 use crate::agent::{CloseReason, Disconnect, Peer};
-use crate::exchange::{Outcome, Via};
+use crate::exchange::{Channel, Outcome};
 use crate::handler::{Handler, Overload};
-use crate::outbox::{Errands, Outbox};
+use crate::outbox::{Commands, Outbox};
 use crate::server::Shared;
 use crate::traffic::Reason;
 
-/// How long a peer may take to answer a close frame.
-const GOODBYE: Duration = Duration::from_secs(3);
+/// Timeout for the peer's reply to a close frame.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Takes the connection over from HTTP and serves it to its end.
+/// Takes over the upgraded HTTP connection and serves it until it closes.
 pub(super) async fn run<H: Handler>(
     shared: Arc<Shared<H>>,
     principal: H::Principal,
@@ -39,230 +39,230 @@ pub(super) async fn run<H: Handler>(
     accepted: Accepted,
 ) {
     let Ok(upgraded) = upgrade.await else { return };
-    let (socket, ahead) = Socket::of(upgraded);
-    let mut stream = Metered::new(socket, ahead, shared.budget.clone());
-    let complete = stream.completion();
+    let (socket, buffered) = Socket::of(upgraded);
+    let mut stream = Metered::new(socket, buffered, shared.budget.clone());
+    let progress = stream.progress();
     let Ok(ws) = accepted.open(stream) else { return };
     let outbox = Arc::new(Outbox::new());
     shared.opened(&outbox);
-    let via = Via::new(shared, principal, peer, Some(outbox.clone()));
-    // A task of its own, so that nothing of the handshake is kept for as long as the connection lives.
-    let mut connection = Box::new(Connection::new(ws, via, outbox, complete));
+    let channel = Channel::new(shared, principal, peer, Some(outbox.clone()));
+    // Spawn a new task, so that the handshake's state is not kept for the lifetime of the connection.
+    let mut connection = Box::new(Connection::new(ws, channel, outbox, progress));
     tokio::spawn(async move { connection.serve().await });
 }
 
-/// What the connection waits for.
+/// An event that wakes the connection.
 enum Event {
     Frame(WsResult<Frame>),
-    Errands(Errands),
-    Clock,
+    Commands(Commands),
+    Timer,
 }
 
-/// What a frame asks for.
-enum Todo {
+/// What to do in response to an event.
+enum Action {
     Nothing,
     Send(Frame),
-    /// Anything else. Its future is boxed: what it needs must not make every idle connection larger.
-    Rare(Rare),
+    /// The slow path. Its future is boxed, so that it does not enlarge every idle connection.
+    Slow(SlowEvent),
 }
 
-/// What happens seldom.
-enum Rare {
-    /// A message whose agent is not known here yet.
-    Introduce(Bytes),
+/// An event that takes the slow path.
+enum SlowEvent {
+    /// A message from an agent that has no session here yet.
+    NewAgent(Bytes),
     /// A message that was not processed.
     Refuse(Outcome),
     /// A frame that ends the connection.
     End(End),
     /// The peer's close frame.
     Closed,
-    /// A fault of the peer's, or the end of the stream.
+    /// A protocol error by the peer, or the end of the stream.
     Fault(WebSocketError),
-    Errands(Errands),
-    Clock,
+    Commands(Commands),
+    Timer,
 }
 
 /// How the connection ends.
 struct End {
-    why: Disconnect,
+    reason: Disconnect,
     /// The close frame to send, if the peer can still read one.
     close: Option<CloseReason>,
 }
 
 impl End {
     const fn broken() -> Self {
-        Self { why: Disconnect::Broken, close: None }
+        Self { reason: Disconnect::Broken, close: None }
     }
 
     const fn closing(reason: CloseReason) -> Self {
-        Self { why: Disconnect::Server(reason), close: Some(reason) }
+        Self { reason: Disconnect::Server(reason), close: Some(reason) }
     }
 }
 
 struct Connection<H: Handler> {
     ws: Ws,
-    via: Via<H>,
+    channel: Channel<H>,
     outbox: Arc<Outbox>,
-    complete: Complete,
+    progress: ReadProgress,
     liveness: Liveness,
-    clock: Pin<Box<Sleep>>,
+    timer: Pin<Box<Sleep>>,
     probes: Vec<oneshot::Sender<()>>,
     listening: bool,
 }
 
 impl<H: Handler> Drop for Connection<H> {
-    /// Whatever ends the task, its agents are told to be gone.
+    /// Ends the sessions of its agents, however the task ends.
     fn drop(&mut self) {
-        self.via.part_all(Disconnect::Broken);
-        self.via.shared.closed(&self.outbox);
+        self.channel.detach_all(Disconnect::Broken);
+        self.channel.shared.closed(&self.outbox);
     }
 }
 
 impl<H: Handler> Connection<H> {
-    fn new(ws: Ws, via: Via<H>, outbox: Arc<Outbox>, complete: Complete) -> Self {
-        let shared = &via.shared;
+    fn new(ws: Ws, channel: Channel<H>, outbox: Arc<Outbox>, progress: ReadProgress) -> Self {
+        let shared = &channel.shared;
         let now = shared.clock.now();
-        // A tenth either way, so that a fleet that came at once is not pinged at once.
-        let spread = 900 + (Arc::as_ptr(&outbox) as usize / 64 % 201) as u32;
-        let interval = shared.settings.ping_after.saturating_mul(spread) / 1000;
+        // 10% jitter, so that agents that connected together are not pinged together.
+        let jitter = 900 + (Arc::as_ptr(&outbox) as usize / 64 % 201) as u32;
+        let interval = shared.settings.ping_after.saturating_mul(jitter) / 1000;
         let liveness = Liveness::new(now, interval, shared.settings.missed_pings);
-        let first = look_at(now + interval, shared.settings.ping_after);
-        let clock = Box::pin(tokio::time::sleep_until(shared.clock.instant(first)));
-        Self { ws, via, outbox, complete, liveness, clock, probes: Vec::new(), listening: false }
+        let first = coalesce(now + interval, shared.settings.ping_after);
+        let timer = Box::pin(tokio::time::sleep_until(shared.clock.instant(first)));
+        Self { ws, channel, outbox, progress, liveness, timer, probes: Vec::new(), listening: false }
     }
 
     async fn serve(&mut self) {
         let end = loop {
-            let todo = match poll_fn(|cx| self.poll_event(cx)).await {
+            let action = match poll_fn(|cx| self.poll_event(cx)).await {
                 Event::Frame(Ok(frame)) => self.on_frame(frame),
-                Event::Frame(Err(error)) => Todo::Rare(Rare::Fault(error)),
-                Event::Errands(errands) => self.on_errands(errands),
-                Event::Clock => Todo::Rare(Rare::Clock),
+                Event::Frame(Err(error)) => Action::Slow(SlowEvent::Fault(error)),
+                Event::Commands(commands) => self.on_commands(commands),
+                Event::Timer => Action::Slow(SlowEvent::Timer),
             };
-            let step = match todo {
-                Todo::Nothing => Ok(()),
-                Todo::Send(frame) => self.send(frame).await,
-                Todo::Rare(rare) => Box::pin(self.on_rare(rare)).await,
+            let step = match action {
+                Action::Nothing => Ok(()),
+                Action::Send(frame) => self.send(frame).await,
+                Action::Slow(event) => Box::pin(self.on_slow_event(event)).await,
             };
             if let Err(end) = step {
                 break end;
             }
         };
-        self.via.part_all(end.why);
+        self.channel.detach_all(end.reason);
         if let Some(reason) = end.close {
-            Box::pin(self.say_goodbye(reason)).await;
+            Box::pin(self.close_gracefully(reason)).await;
         }
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
-        // A task has one waker for all its life, so it is left with the outbox once and again after each use.
+        // A task's waker never changes, so it is registered once, and again only after the outbox has used it.
         if !std::mem::replace(&mut self.listening, true) {
             self.outbox.register(cx.waker());
         }
-        if let Some(errands) = self.outbox.take() {
+        if let Some(commands) = self.outbox.take() {
             self.listening = false;
-            return Poll::Ready(Event::Errands(errands));
+            return Poll::Ready(Event::Commands(commands));
         }
         if let Poll::Ready(frame) = self.ws.poll_next_frame(cx) {
             return Poll::Ready(Event::Frame(frame));
         }
-        self.clock.as_mut().poll(cx).map(|()| Event::Clock)
+        self.timer.as_mut().poll(cx).map(|()| Event::Timer)
     }
 
-    fn on_frame(&mut self, frame: Frame) -> Todo {
-        let now = self.via.shared.clock.now();
+    fn on_frame(&mut self, frame: Frame) -> Action {
+        let now = self.channel.shared.clock.now();
         match frame.opcode() {
-            OpCode::Ping | OpCode::Pong => self.complete.mark_control(frame.payload().len()),
-            _ => self.complete.mark(),
+            OpCode::Ping | OpCode::Pong => self.progress.mark_control(frame.payload().len()),
+            _ => self.progress.mark(),
         }
-        self.liveness.heard(now);
+        self.liveness.touch(now);
         for probe in self.probes.drain(..) {
             let _ = probe.send(());
         }
         match frame.opcode() {
             OpCode::Binary => self.on_message(now, frame.into_payload()),
-            OpCode::Text => Todo::Rare(Rare::End(End::closing(CloseReason::NotBinary))),
-            OpCode::Close => Todo::Rare(Rare::Closed),
+            OpCode::Text => Action::Slow(SlowEvent::End(End::closing(CloseReason::NotBinary))),
+            OpCode::Close => Action::Slow(SlowEvent::Closed),
             // The codec answers pings by itself.
-            OpCode::Ping | OpCode::Pong | OpCode::Continuation => Todo::Nothing,
+            OpCode::Ping | OpCode::Pong | OpCode::Continuation => Action::Nothing,
         }
     }
 
-    fn on_message(&mut self, now: Moment, payload: Bytes) -> Todo {
-        self.via.flow().received(payload.len());
+    fn on_message(&mut self, now: Moment, payload: Bytes) -> Action {
+        self.channel.flow().received(payload.len());
         let outcome = match frame::data(&payload) {
-            Ok(data) => self.via.try_handle(now, data, None),
-            Err(error) => Some(self.via.malformed(error, None)),
+            Ok(data) => self.channel.try_handle(now, data, None),
+            Err(error) => Some(self.channel.malformed(error, None)),
         };
         match outcome {
             Some(Outcome::Answer { bytes, wake }) => {
                 self.wake_at(wake);
-                Todo::Send(Frame::binary(bytes))
+                Action::Send(Frame::binary(bytes))
             }
-            Some(other) => Todo::Rare(Rare::Refuse(other)),
-            None => Todo::Rare(Rare::Introduce(payload)),
+            Some(other) => Action::Slow(SlowEvent::Refuse(other)),
+            None => Action::Slow(SlowEvent::NewAgent(payload)),
         }
     }
 
-    /// Nearly always there is one agent to be told something.
-    fn on_errands(&mut self, mut errands: Errands) -> Todo {
-        match errands.take_only_push() {
-            Some(uid) => self.due(uid).map_or(Todo::Nothing, Todo::Send),
-            None => Todo::Rare(Rare::Errands(errands)),
+    /// Handles commands. The common case is a push to a single agent.
+    fn on_commands(&mut self, mut commands: Commands) -> Action {
+        match commands.take_only_push() {
+            Some(uid) => self.pending_frame(uid).map_or(Action::Nothing, Action::Send),
+            None => Action::Slow(SlowEvent::Commands(commands)),
         }
     }
 
-    async fn on_rare(&mut self, rare: Rare) -> Result<(), End> {
-        match rare {
-            Rare::Introduce(payload) => {
+    async fn on_slow_event(&mut self, event: SlowEvent) -> Result<(), End> {
+        match event {
+            SlowEvent::NewAgent(payload) => {
                 let outcome = match frame::data(&payload) {
-                    Ok(data) => self.via.introduce(data).await,
-                    Err(error) => self.via.malformed(error, None),
+                    Ok(data) => self.channel.handle_new(data).await,
+                    Err(error) => self.channel.malformed(error, None),
                 };
                 drop(payload);
-                self.settle(outcome).await
+                self.handle_outcome(outcome).await
             }
-            Rare::Refuse(outcome) => self.settle(outcome).await,
-            Rare::End(end) => Err(end),
-            Rare::Closed => {
-                // The codec has queued the answer (RFC 6455 5.5.1); it leaves with the next poll.
-                let _ = tokio::time::timeout(GOODBYE, self.ws.next_frame()).await;
-                Err(End { why: Disconnect::Closed, close: None })
+            SlowEvent::Refuse(outcome) => self.handle_outcome(outcome).await,
+            SlowEvent::End(end) => Err(end),
+            SlowEvent::Closed => {
+                // The codec has queued the close reply (RFC 6455 5.5.1), which the next poll sends.
+                let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.ws.next_frame()).await;
+                Err(End { reason: Disconnect::Closed, close: None })
             }
-            Rare::Fault(error) => Err(self.on_fault(&error).await),
-            Rare::Errands(errands) => self.run_errands(errands).await,
-            Rare::Clock => self.on_clock().await,
+            SlowEvent::Fault(error) => Err(self.on_fault(&error).await),
+            SlowEvent::Commands(commands) => self.run_commands(commands).await,
+            SlowEvent::Timer => self.on_timer().await,
         }
     }
 
-    async fn settle(&mut self, outcome: Outcome) -> Result<(), End> {
+    async fn handle_outcome(&mut self, outcome: Outcome) -> Result<(), End> {
         match outcome {
             Outcome::Answer { bytes, wake } => {
                 self.wake_at(wake);
                 self.send(Frame::binary(bytes)).await
             }
-            Outcome::BadRequest(answer) => {
-                self.refused(Reason::BadRequest);
-                self.send_message(&answer).await
+            Outcome::BadRequest(reply) => {
+                self.count_refusal(Reason::BadRequest);
+                self.send_message(&reply).await
             }
-            Outcome::Unauthorized(why) => {
-                self.refused(Reason::Unauthorized);
-                tracing::info!(reason = %why, "an agent's credential is not valid for its instance_uid");
+            Outcome::Unauthorized(reason) => {
+                self.count_refusal(Reason::Unauthorized);
+                tracing::info!(reason = %reason, "an agent's credential is not valid for its instance_uid");
                 Err(End::closing(CloseReason::Policy))
             }
             Outcome::Busy(uid, overload) => {
-                self.refused(Reason::Busy);
-                self.turn_away(uid, overload).await
+                self.count_refusal(Reason::Busy);
+                self.send_unavailable(uid, overload).await
             }
         }
     }
 
-    fn refused(&self, reason: Reason) {
-        self.via.shared.traffic.refused(reason).add(1);
+    fn count_refusal(&self, reason: Reason) {
+        self.channel.shared.traffic.refused(reason).add(1);
     }
 
-    /// UNAVAILABLE; the client disconnects by itself (THROTTLE-2).
-    async fn turn_away(&mut self, uid: Bytes, overload: Overload) -> Result<(), End> {
+    /// Sends UNAVAILABLE. The client then disconnects (THROTTLE-2).
+    async fn send_unavailable(&mut self, uid: Bytes, overload: Overload) -> Result<(), End> {
         let nanos = overload.retry_after.map_or(0, |wait| u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX));
         self.send_message(&wire::ServerToAgent::unavailable(uid, "the server is overloaded", nanos)).await
     }
@@ -271,13 +271,13 @@ impl<H: Handler> Connection<H> {
         self.send(Frame::binary(frame::encode(message))).await
     }
 
-    async fn run_errands(&mut self, mut errands: Errands) -> Result<(), End> {
-        if let Some(reason) = errands.close {
+    async fn run_commands(&mut self, mut commands: Commands) -> Result<(), End> {
+        if let Some(reason) = commands.close {
             return Err(End::closing(reason));
         }
-        let pushes = errands.take_pushes();
-        if !errands.probes.is_empty() {
-            self.probes.extend(errands.probes);
+        let pushes = commands.take_pushes();
+        if !commands.probes.is_empty() {
+            self.probes.extend(commands.probes);
             self.send(Frame::ping(Bytes::new())).await?;
         }
         for uid in pushes {
@@ -286,45 +286,45 @@ impl<H: Handler> Connection<H> {
         Ok(())
     }
 
-    /// Sends what is due to one agent.
+    /// Sends an agent's pending output.
     async fn push(&mut self, uid: InstanceUid) -> Result<(), End> {
-        match self.due(uid) {
+        match self.pending_frame(uid) {
             Some(frame) => self.send(frame).await,
             None => Ok(()),
         }
     }
 
-    /// What is due to one agent, which is forgotten if its session was ended.
-    fn due(&mut self, uid: InstanceUid) -> Option<Frame> {
-        let agent = self.via.agent(uid)?.clone();
-        let now = self.via.shared.clock.now();
-        let (answer, wake) = {
+    /// Returns an agent's pending output. Detaches the agent if its session has ended.
+    fn pending_frame(&mut self, uid: InstanceUid) -> Option<Frame> {
+        let agent = self.channel.agent(uid)?.clone();
+        let now = self.channel.shared.clock.now();
+        let (reply, wake) = {
             let mut live = agent.lock();
             if live.ended {
                 drop(live);
-                self.via.part(&agent, Disconnect::Closed);
+                self.channel.detach(&agent, Disconnect::Closed);
                 return None;
             }
             let session = &mut live.session;
-            (session.poll_reply(now, &self.via.shared.settings.session), session.poll_timeout())
+            (session.poll_reply(now, &self.channel.shared.settings.session), session.poll_timeout())
         };
         self.wake_at(wake);
-        answer.map(|answer| Frame::binary(self.via.leaving(&agent, &answer)))
+        reply.map(|reply| Frame::binary(self.channel.encode_reply(&agent, &reply)))
     }
 
-    async fn on_clock(&mut self) -> Result<(), End> {
-        let now = self.via.shared.clock.now();
-        let silence = loop {
+    async fn on_timer(&mut self) -> Result<(), End> {
+        let now = self.channel.shared.clock.now();
+        let liveness_deadline = loop {
             match self.liveness.poll(now) {
-                Verdict::Gone => {
-                    return Err(End { why: Disconnect::Silent, close: Some(CloseReason::GoingAway) });
+                Verdict::Dead => {
+                    return Err(End { reason: Disconnect::Silent, close: Some(CloseReason::GoingAway) });
                 }
                 Verdict::Ping => self.send(Frame::ping(Bytes::new())).await?,
                 Verdict::Wait(until) => break until,
             }
         };
         let due: Vec<InstanceUid> = self
-            .via
+            .channel
             .agents()
             .filter(|agent| agent.read(ServerSession::poll_timeout).is_some_and(|at| at <= now))
             .map(|agent| agent.instance_uid())
@@ -332,33 +332,33 @@ impl<H: Handler> Connection<H> {
         for uid in due {
             self.push(uid).await?;
         }
-        let silence = look_at(silence, self.via.shared.settings.ping_after);
-        let next = self.next_session_timeout().map_or(silence, |at| at.min(silence));
-        self.clock.as_mut().reset(self.via.shared.clock.instant(next));
+        let liveness_deadline = coalesce(liveness_deadline, self.channel.shared.settings.ping_after);
+        let next = self.next_session_timeout().map_or(liveness_deadline, |at| at.min(liveness_deadline));
+        self.timer.as_mut().reset(self.channel.shared.clock.instant(next));
         Ok(())
     }
 
     fn next_session_timeout(&self) -> Option<Moment> {
-        self.via.agents().filter_map(|agent| agent.read(ServerSession::poll_timeout)).min()
+        self.channel.agents().filter_map(|agent| agent.read(ServerSession::poll_timeout)).min()
     }
 
-    /// Sets the clock forward if a session wants to be woken before it rings; it is never set back, so that a
-    /// heartbeat costs no timer.
+    /// Moves the timer earlier if a session's deadline requires it. It is never postponed here, so that a heartbeat
+    /// costs no timer update.
     fn wake_at(&mut self, moment: Option<Moment>) {
         let Some(moment) = moment else { return };
-        let at = self.via.shared.clock.instant(moment);
-        if at < self.clock.deadline() {
-            self.clock.as_mut().reset(at);
+        let at = self.channel.shared.clock.instant(moment);
+        if at < self.timer.deadline() {
+            self.timer.as_mut().reset(at);
         }
     }
 
     async fn send(&mut self, frame: Frame) -> Result<(), End> {
         if frame.opcode() == OpCode::Binary {
-            self.via.flow().sent(frame.payload().len());
+            self.channel.flow().sent(frame.payload().len());
         }
-        let timeout = self.via.shared.settings.write_timeout;
+        let timeout = self.channel.shared.settings.write_timeout;
         let mut sending = pin!(self.ws.send(frame));
-        // Nearly every frame is written at once; a timer is made only for one that is not.
+        // Nearly every frame is written immediately, so a timer is created only when the write blocks.
         let first = poll_fn(|cx| Poll::Ready(sending.as_mut().poll(cx))).await;
         let result = match first {
             Poll::Ready(result) => result,
@@ -373,13 +373,13 @@ impl<H: Handler> Connection<H> {
         result.map_err(|_| End::broken())
     }
 
-    /// The codec found a fault. It has queued a close frame that says which; it leaves with the next poll.
+    /// Handles a codec error. The codec has queued a close frame with the cause, which the next poll sends.
     async fn on_fault(&mut self, error: &WebSocketError) -> End {
         tracing::debug!(%error, "WebSocket closed");
-        let why = match error {
+        let reason = match error {
             WebSocketError::ConnectionClosed => Disconnect::Closed,
             WebSocketError::FrameTooLarge => {
-                self.refused(Reason::TooLarge);
+                self.count_refusal(Reason::TooLarge);
                 Disconnect::Server(CloseReason::TooBig)
             }
             _ => Disconnect::Broken,
@@ -387,21 +387,21 @@ impl<H: Handler> Connection<H> {
         if !matches!(error, WebSocketError::ConnectionClosed | WebSocketError::IoError(_)) {
             self.linger().await;
         }
-        End { why, close: None }
+        End { reason, close: None }
     }
 
-    /// Lets the codec write the close frame that it has queued, then reads what is still on its way: a socket that
-    /// is closed with unread bytes resets the connection, and the peer would never see the frame.
+    /// Flushes the queued close frame, then drains incoming data. Closing a socket with unread bytes resets the
+    /// connection, and the peer would never see the frame.
     async fn linger(&mut self) {
-        let parting = async {
+        let closing = async {
             let _ = self.ws.next_frame().await;
             let _ = self.ws.close().await;
         };
-        let _ = tokio::time::timeout(GOODBYE, parting).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
     }
 
     /// Sends a close frame and waits for the peer's (CLOSE-4).
-    async fn say_goodbye(&mut self, reason: CloseReason) {
+    async fn close_gracefully(&mut self, reason: CloseReason) {
         let closing = async {
             if self.ws.send(close_frame(reason)).await.is_ok() {
                 while let Ok(frame) = self.ws.next_frame().await {
@@ -411,6 +411,6 @@ impl<H: Handler> Connection<H> {
                 }
             }
         };
-        let _ = tokio::time::timeout(GOODBYE, closing).await;
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
     }
 }

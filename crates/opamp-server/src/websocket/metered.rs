@@ -1,5 +1,5 @@
-//! A byte stream that counts what was received of a message that is not complete, against the server's budget:
-//! the codec keeps those bytes, and a thousand half-sent messages would otherwise be gigabytes.
+//! A byte stream that charges the bytes of an incomplete message to the server's memory budget. The codec buffers them,
+//! so a thousand half-sent messages could otherwise take gigabytes.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -14,19 +14,20 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::budget::{Budget, FREE, Held};
+use crate::budget::{Budget, Reservation, UNMETERED_BYTES};
 use crate::tls::TlsStream;
 
-/// How much of what a peer sends after our close frame is read and forgotten, in bytes.
-const FORGET_UP_TO: usize = 64 * 1024 * 1024;
+/// Maximum bytes read and discarded after sending a close frame.
+const MAX_DISCARD_BYTES: usize = 64 * 1024 * 1024;
 
-/// How many bytes one system call may read, however little room the codec's buffer has.
+/// Bytes read per system call, even if the codec's buffer has less room.
 const READ_AHEAD: usize = 8 * 1024;
 
 /// The header of a control frame from a client, in bytes.
 const CONTROL_HEADER: usize = 6;
 
-/// The stream below a WebSocket. Our own are stored inline: each of the boxes in hyper's wrapper costs a cache miss per message.
+/// The stream under a WebSocket. The built-in listener's streams are stored inline, since each box in hyper's wrapper
+/// costs a cache miss per message.
 pub(crate) enum Socket {
     Tcp(TcpStream),
     Tls(TlsStream),
@@ -34,7 +35,7 @@ pub(crate) enum Socket {
 }
 
 impl Socket {
-    /// Takes the socket out of an upgraded connection, with what was read beyond the handshake.
+    /// Extracts the socket from an upgraded connection, with any bytes read past the handshake.
     pub(crate) fn of(upgraded: Upgraded) -> (Self, Bytes) {
         Self::downcast(upgraded, Self::Tls)
             .or_else(|upgraded| Self::downcast(upgraded, Self::Tcp))
@@ -46,7 +47,7 @@ impl Socket {
         wrap: fn(T) -> Self,
     ) -> Result<(Self, Bytes), Upgraded> {
         let parts = upgraded.downcast::<TokioIo<T>>()?;
-        // A copy: even when it is empty, what hyper gives back keeps its read buffer of 8 KiB alive.
+        // Copy, because even an empty `read_buf` keeps hyper's 8 KiB buffer alive.
         Ok((wrap(parts.io.into_inner()), Bytes::copy_from_slice(&parts.read_buf)))
     }
 
@@ -63,64 +64,74 @@ trait Stream: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
-/// Tells the stream what became of the bytes that it counted.
+/// Handle through which the connection tells the stream that counted bytes were consumed.
 #[derive(Debug, Clone)]
-pub(crate) struct Complete(Arc<Told>);
+pub(crate) struct ReadProgress(Arc<ProgressState>);
 
 #[derive(Debug, Default)]
-struct Told {
+struct ProgressState {
     complete: AtomicBool,
-    apart: AtomicUsize,
+    control_bytes: AtomicUsize,
 }
 
-impl Complete {
-    /// A message was complete.
+impl ReadProgress {
+    /// Marks a message as complete.
     pub(crate) fn mark(&self) {
         self.0.complete.store(true, Ordering::Relaxed);
     }
 
-    /// A control frame was: its bytes are gone, but a message around it may be half there.
+    /// Marks a control frame as consumed. A fragmented message may still be incomplete around it.
     pub(crate) fn mark_control(&self, payload: usize) {
-        self.0.apart.fetch_add(CONTROL_HEADER + payload, Ordering::Relaxed);
+        self.0.control_bytes.fetch_add(CONTROL_HEADER + payload, Ordering::Relaxed);
     }
 }
 
-/// A stream with a meter.
+/// A stream that charges the memory budget.
 pub(crate) struct Metered {
     socket: Socket,
-    ahead: Bytes,
+    buffered: Bytes,
     received: usize,
-    complete: Option<Complete>,
+    progress: Option<ReadProgress>,
     budget: Arc<Budget>,
-    held: Option<Box<Held>>,
-    shut: bool,
-    forgotten: usize,
+    reservation: Option<Box<Reservation>>,
+    is_shut_down: bool,
+    discarded: usize,
 }
 
 impl Metered {
-    pub(crate) const fn new(socket: Socket, ahead: Bytes, budget: Arc<Budget>) -> Self {
-        Self { socket, ahead, received: 0, complete: None, budget, held: None, shut: false, forgotten: 0 }
+    pub(crate) const fn new(socket: Socket, buffered: Bytes, budget: Arc<Budget>) -> Self {
+        Self {
+            socket,
+            buffered,
+            received: 0,
+            progress: None,
+            budget,
+            reservation: None,
+            is_shut_down: false,
+            discarded: 0,
+        }
     }
 
-    /// The means to tell when a message is complete.
-    pub(crate) fn completion(&mut self) -> Complete {
-        self.complete.get_or_insert_with(|| Complete(Arc::default())).clone()
+    /// Returns the handle for reporting complete messages.
+    pub(crate) fn progress(&mut self) -> ReadProgress {
+        self.progress.get_or_insert_with(|| ReadProgress(Arc::default())).clone()
     }
 
     fn count(&mut self, bytes: usize) -> io::Result<()> {
-        if let Some(Complete(told)) = &self.complete {
-            self.received = self.received.saturating_sub(told.apart.swap(0, Ordering::Relaxed));
-            if told.complete.swap(false, Ordering::Relaxed) {
+        if let Some(ReadProgress(state)) = &self.progress {
+            self.received = self.received.saturating_sub(state.control_bytes.swap(0, Ordering::Relaxed));
+            if state.complete.swap(false, Ordering::Relaxed) {
                 self.received = 0;
-                self.held = None;
+                self.reservation = None;
             }
         }
         self.received += bytes;
-        if self.received <= FREE {
+        if self.received <= UNMETERED_BYTES {
             return Ok(());
         }
-        let held = self.held.get_or_insert_with(|| Box::new(Held::nothing(self.budget.clone())));
-        if held.grow_to(self.received) {
+        let reservation =
+            self.reservation.get_or_insert_with(|| Box::new(Reservation::empty(self.budget.clone())));
+        if reservation.grow_to(self.received) {
             return Ok(());
         }
         Err(io::Error::new(io::ErrorKind::OutOfMemory, "too many bytes are being received at once"))
@@ -133,8 +144,8 @@ impl AsyncRead for Metered {
         let before = buf.filled().len();
         match &mut this.socket {
             // Taking the rest also frees the allocation.
-            _ if !this.ahead.is_empty() => {
-                buf.put_slice(&this.ahead.split_to(this.ahead.len().min(buf.remaining())));
+            _ if !this.buffered.is_empty() => {
+                buf.put_slice(&this.buffered.split_to(this.buffered.len().min(buf.remaining())));
             }
             Socket::Tcp(tcp) if buf.remaining() < READ_AHEAD => {
                 let mut space = [MaybeUninit::uninit(); READ_AHEAD];
@@ -142,7 +153,7 @@ impl AsyncRead for Metered {
                 ready!(Pin::new(tcp).poll_read(cx, &mut read))?;
                 let (fits, rest) = read.filled().split_at(read.filled().len().min(buf.remaining()));
                 buf.put_slice(fits);
-                this.ahead = Bytes::copy_from_slice(rest);
+                this.buffered = Bytes::copy_from_slice(rest);
             }
             socket => ready!(socket.stream().poll_read(cx, buf))?,
         }
@@ -159,25 +170,25 @@ impl AsyncWrite for Metered {
         self.get_mut().socket.stream().poll_flush(cx)
     }
 
-    /// Ends our direction, then reads and forgets what the peer still sends, up to a bound.
+    /// Shuts down the write side, then reads and discards a bounded amount of what the peer still sends.
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if !this.shut {
+        if !this.is_shut_down {
             ready!(this.socket.stream().poll_shutdown(cx))?;
-            this.shut = true;
+            this.is_shut_down = true;
         }
-        this.poll_forget(cx)
+        this.poll_discard(cx)
     }
 }
 
 impl Metered {
-    fn poll_forget(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut scrap = [0u8; 4096];
-        while self.forgotten < FORGET_UP_TO {
-            let mut buf = ReadBuf::new(&mut scrap);
+    fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut scratch = [0u8; 4096];
+        while self.discarded < MAX_DISCARD_BYTES {
+            let mut buf = ReadBuf::new(&mut scratch);
             match self.socket.stream().poll_read(cx, &mut buf) {
                 Poll::Pending => return Poll::Pending,
-                Poll::Ready(Ok(())) if !buf.filled().is_empty() => self.forgotten += buf.filled().len(),
+                Poll::Ready(Ok(())) if !buf.filled().is_empty() => self.discarded += buf.filled().len(),
                 Poll::Ready(_) => break,
             }
         }

@@ -1,4 +1,4 @@
-//! The one place that names the WebSocket codec: its options, the handshake and its errors.
+//! The only module that depends on the WebSocket codec: its options, handshake and errors.
 
 use bytes::Bytes;
 use http::{Request, Response, header};
@@ -11,18 +11,19 @@ use super::metered::Metered;
 use crate::agent::CloseReason;
 use crate::settings::Settings;
 
-/// A connection.
+/// A WebSocket connection.
 pub(super) type Ws = WebSocket<Metered>;
 
-/// Messages shorter than this are never deflated. It must be at least 1: the codec spins for ever on an empty
-/// message that is deflated with a kept context.
-const DEFLATE_FROM: usize = 64;
+/// Shorter messages are never deflated. Must be at least 1: the codec loops forever on an empty message that is
+/// deflated with context takeover.
+const DEFLATE_THRESHOLD: usize = 64;
 
-/// How many idle compressors and decompressors are kept for all connections; each takes some 300 kB.
-const COMPRESSORS: usize = 32;
+/// Number of idle compressors and decompressors pooled for all connections. Each takes about 300 kB.
+const DEFLATE_POOL_SIZE: usize = 32;
 
-/// Read and write buffer of an idle connection, in bytes. A heartbeat fits; a larger message gets memory while it passes.
-const BUFFER: usize = 128;
+/// Size of an idle connection's read and write buffers, in bytes. A heartbeat fits. Larger messages allocate
+/// temporarily.
+const IDLE_BUFFER_SIZE: usize = 128;
 
 /// The codec's options, and the compressors that all connections share.
 #[derive(Debug)]
@@ -41,8 +42,8 @@ fn options(settings: &Settings) -> Options {
         // The preset replaces the whole block, so it comes first.
         Options::default()
             .with_balanced_compression()
-            .with_compression_threshold(DEFLATE_FROM)
-            .with_deflate_pool(DeflatePool::new(COMPRESSORS))
+            .with_compression_threshold(DEFLATE_THRESHOLD)
+            .with_deflate_pool(DeflatePool::new(DEFLATE_POOL_SIZE))
             .with_server_max_window_bits(15)
             .with_client_max_window_bits(15)
             .server_no_context_takeover()
@@ -52,30 +53,30 @@ fn options(settings: &Settings) -> Options {
     };
     options
         .with_limits(limit, limit)
-        .with_read_buffer_capacity(BUFFER)
-        .with_write_buffer_capacity(BUFFER)
+        .with_read_buffer_capacity(IDLE_BUFFER_SIZE)
+        .with_write_buffer_capacity(IDLE_BUFFER_SIZE)
         // The write buffer shrinks again only after it has passed this boundary.
-        .with_backpressure_boundary(BUFFER)
+        .with_backpressure_boundary(IDLE_BUFFER_SIZE)
 }
 
-/// A handshake that is valid.
+/// A validated handshake.
 pub(super) struct Handshake {
     response: Response<Full<Bytes>>,
     accepted: Accepted,
 }
 
-/// What was agreed.
+/// The negotiated parameters.
 pub(super) struct Accepted {
     extensions: Option<String>,
     options: Options,
 }
 
 impl Handshake {
-    /// Checks the request and composes the answer.
+    /// Validates the request and builds the response.
     pub(super) fn read<B>(request: &Request<B>, codec: &Codec) -> Result<Self, WebSocketError> {
         let options = codec.0.clone();
-        // The codec takes the request's upgrade along, which must stay with the request: it gets a copy of the
-        // headers, which is all that it looks at.
+        // The codec would take the request's upgrade extension, which must stay with the request. So it gets a copy of
+        // the headers, which are all that it reads.
         let mut headers = Request::new(());
         *headers.headers_mut() = request.headers().clone();
         let (response, _) = WebSocket::upgrade_with_options(&mut headers, options.clone())?;
@@ -92,13 +93,13 @@ impl Handshake {
 }
 
 impl Accepted {
-    /// The connection, once the stream has changed hands.
+    /// Opens the WebSocket on the upgraded stream.
     pub(super) fn open(self, stream: Metered) -> Result<Ws, WebSocketError> {
         WebSocket::from_stream_with_extensions(stream, Role::Server, self.extensions.as_deref(), self.options)
     }
 }
 
-/// The close frame of a reason.
+/// Builds the close frame for a reason.
 pub(super) fn close_frame(reason: CloseReason) -> Frame {
     let (code, text) = match reason {
         CloseReason::GoingAway => (CloseCode::Away, "the server is going away"),

@@ -1,4 +1,4 @@
-//! The application behind the servers under test: it notes what it hears, and does what a test sets. Not a test.
+//! Test fixture: a handler that records its calls and behaves as each test configures it.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -12,17 +12,17 @@ use opamp_server::{
 };
 use tokio::net::TcpListener;
 
-/// What the application heard.
+/// A recorded handler call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum Event {
     Admitted(InstanceUid),
     Reported(InstanceUid, PartSet),
     Disconnected(InstanceUid, Disconnect),
 }
 
-/// What a test sets.
+/// Responses that a test injects.
 #[derive(Debug, Default)]
-pub(crate) struct Wishes {
+pub(crate) struct Overrides {
     pub(crate) refusal: Option<Refusal>,
     pub(crate) rejection: Option<Rejection>,
     pub(crate) overload: Option<Overload>,
@@ -30,24 +30,24 @@ pub(crate) struct Wishes {
 
 #[derive(Debug, Default)]
 pub(crate) struct Application {
-    pub(crate) heard: Mutex<Vec<Heard>>,
-    pub(crate) wishes: Mutex<Wishes>,
+    pub(crate) events: Mutex<Vec<Event>>,
+    pub(crate) overrides: Mutex<Overrides>,
     /// Admissions wait while a test holds it.
     pub(crate) stall: tokio::sync::Mutex<()>,
-    pub(crate) passed: Mutex<Vec<(InstanceUid, Direction, Vec<u8>)>>,
+    pub(crate) messages: Mutex<Vec<(InstanceUid, Direction, Vec<u8>)>>,
 }
 
 impl Application {
-    fn note(&self, heard: Heard) {
-        self.heard.lock().unwrap().push(heard);
+    fn record(&self, event: Event) {
+        self.events.lock().unwrap().push(event);
     }
 }
 
-/// The application as a handler.
+/// The `Handler` for an `Application`.
 #[derive(Debug, Clone)]
-pub(crate) struct Noting(pub(crate) Arc<Application>);
+pub(crate) struct RecordingHandler(pub(crate) Arc<Application>);
 
-impl std::ops::Deref for Noting {
+impl std::ops::Deref for RecordingHandler {
     type Target = Application;
 
     fn deref(&self) -> &Application {
@@ -55,12 +55,12 @@ impl std::ops::Deref for Noting {
     }
 }
 
-impl Handler for Noting {
+impl Handler for RecordingHandler {
     type Principal = Option<String>;
     type Data = ();
 
     async fn authenticate(&self, request: &ConnectRequest<'_>) -> Result<Option<String>, Refusal> {
-        match self.wishes.lock().unwrap().refusal.clone() {
+        match self.overrides.lock().unwrap().refusal.clone() {
             Some(refusal) => Err(refusal),
             None => Ok(request.bearer().map(str::to_owned)),
         }
@@ -68,47 +68,47 @@ impl Handler for Noting {
 
     async fn admit(&self, agent: &Arc<Agent<Self>>, _: &StatusReport<'_>) -> Result<(), Rejection> {
         drop(self.stall.lock().await);
-        match self.wishes.lock().unwrap().rejection.clone() {
+        match self.overrides.lock().unwrap().rejection.clone() {
             Some(rejection) => Err(rejection),
             None => {
-                self.note(Heard::Admitted(agent.instance_uid()));
+                self.record(Event::Admitted(agent.instance_uid()));
                 Ok(())
             }
         }
     }
 
     fn reported(&self, agent: &Arc<Agent<Self>>, report: &StatusReport<'_>) {
-        self.note(Heard::Reported(agent.instance_uid(), report.changed()));
+        self.record(Event::Reported(agent.instance_uid(), report.changed()));
     }
 
-    fn disconnected(&self, agent: &Arc<Agent<Self>>, why: Disconnect) {
-        self.note(Heard::Disconnected(agent.instance_uid(), why));
+    fn disconnected(&self, agent: &Arc<Agent<Self>>, reason: Disconnect) {
+        self.record(Event::Disconnected(agent.instance_uid(), reason));
     }
 
     fn passed(&self, agent: &Arc<Agent<Self>>, direction: Direction, message: &[u8]) {
-        self.passed.lock().unwrap().push((agent.instance_uid(), direction, message.to_vec()));
+        self.messages.lock().unwrap().push((agent.instance_uid(), direction, message.to_vec()));
     }
 
     fn overload(&self) -> Option<Overload> {
-        self.wishes.lock().unwrap().overload
+        self.overrides.lock().unwrap().overload
     }
 }
 
-/// A server on a port of its own.
-pub(crate) struct World {
-    pub(crate) server: Server<Noting>,
+/// A server on an ephemeral port.
+pub(crate) struct Fixture {
+    pub(crate) server: Server<RecordingHandler>,
     pub(crate) application: Arc<Application>,
     pub(crate) address: SocketAddr,
 }
 
-impl World {
+impl Fixture {
     pub(crate) async fn new() -> Self {
         Self::with(Settings::default()).await
     }
 
     pub(crate) async fn with(settings: Settings) -> Self {
         let application = Arc::new(Application::default());
-        let server = Server::new(Noting(application.clone()), settings);
+        let server = Server::new(RecordingHandler(application.clone()), settings);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let serving = server.clone();
@@ -116,21 +116,21 @@ impl World {
         Self { server, application, address }
     }
 
-    pub(crate) fn heard(&self) -> Vec<Heard> {
-        self.application.heard.lock().unwrap().clone()
+    pub(crate) fn events(&self) -> Vec<Event> {
+        self.application.events.lock().unwrap().clone()
     }
 
-    pub(crate) async fn until_heard(&self, expected: Heard) {
-        testkit::until(&format!("{expected:?}"), || self.heard().contains(&expected)).await;
+    pub(crate) async fn wait_for_event(&self, expected: Event) {
+        testkit::until(&format!("{expected:?}"), || self.events().contains(&expected)).await;
     }
 
-    pub(crate) fn wish(&self, wish: impl FnOnce(&mut Wishes)) {
-        wish(&mut self.application.wishes.lock().unwrap());
+    pub(crate) fn configure(&self, wish: impl FnOnce(&mut Overrides)) {
+        wish(&mut self.application.overrides.lock().unwrap());
     }
 }
 
-/// Settings in which silence is noticed quickly.
-pub(crate) fn impatient() -> Settings {
+/// Settings that detect a silent peer quickly.
+pub(crate) fn fast_ping_settings() -> Settings {
     Settings { ping_after: Duration::from_millis(200), missed_pings: 2, ..Settings::default() }
 }
 
@@ -144,7 +144,7 @@ pub(crate) fn attribute(key: &str, value: &str) -> wire::KeyValue {
 }
 
 /// A full report of an agent that accepts remote configuration.
-pub(crate) fn full(number: u8, sequence_num: u64) -> AgentToServer {
+pub(crate) fn full_report(number: u8, sequence_num: u64) -> AgentToServer {
     use wire::AgentCapabilities as Bit;
     let bits = [Bit::ReportsStatus, Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig, Bit::ReportsHealth];
     AgentToServer {
@@ -160,8 +160,8 @@ pub(crate) fn full(number: u8, sequence_num: u64) -> AgentToServer {
     }
 }
 
-/// A heartbeat.
-pub(crate) fn bare(number: u8, sequence_num: u64) -> AgentToServer {
-    let capabilities = full(number, 0).capabilities;
+/// A heartbeat message.
+pub(crate) fn heartbeat(number: u8, sequence_num: u64) -> AgentToServer {
+    let capabilities = full_report(number, 0).capabilities;
     AgentToServer { instance_uid: uid(number).to_bytes(), sequence_num, capabilities, ..Default::default() }
 }

@@ -1,4 +1,4 @@
-//! How connections end, from either side.
+//! Tests for closing connections from either side.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use testkit::raw::Connection;
 use testkit::until;
 use tokio::net::TcpListener;
 
-use crate::application::{Heard, Noting, World, bare, full, uid};
+use crate::application::{Event, Fixture, RecordingHandler, full_report, heartbeat, uid};
 
 #[tokio::test]
 async fn s33_and_close_4_shutdown_closes_each_websocket_with_1001() {
-    let world = World::new().await;
-    let mut first = Connection::websocket(world.address, &[]).await;
-    let mut second = Connection::websocket(world.address, &[]).await;
-    first.ask(&full(1, 0)).await;
-    let server = world.server.clone();
+    let fixture = Fixture::new().await;
+    let mut first = Connection::websocket(fixture.address, &[]).await;
+    let mut second = Connection::websocket(fixture.address, &[]).await;
+    first.round_trip(&full_report(1, 0)).await;
+    let server = fixture.server.clone();
     let closing = tokio::spawn(async move { server.close(Duration::from_secs(10)).await });
     for connection in [&mut first, &mut second] {
         let frame = connection.next().await.expect("a close frame");
@@ -28,61 +28,61 @@ async fn s33_and_close_4_shutdown_closes_each_websocket_with_1001() {
     }
     closing.await.expect("the server closed");
     assert_eq!(
-        world.heard().last(),
-        Some(&Heard::Disconnected(uid(1), Disconnect::Server(CloseReason::GoingAway)))
+        fixture.events().last(),
+        Some(&Event::Disconnected(uid(1), Disconnect::Server(CloseReason::GoingAway)))
     );
 }
 
 #[tokio::test]
-async fn s28_a_normal_close_is_answered_and_is_no_fault() {
-    let world = World::new().await;
-    let mut connection = Connection::websocket(world.address, &[]).await;
-    connection.ask(&full(1, 0)).await;
+async fn s28_normal_close_is_acknowledged_and_is_not_an_error() {
+    let fixture = Fixture::new().await;
+    let mut connection = Connection::websocket(fixture.address, &[]).await;
+    connection.round_trip(&full_report(1, 0)).await;
     connection.send(8, &1000u16.to_be_bytes()).await;
     assert_eq!(connection.next().await.and_then(|frame| frame.close_code()), Some(1000));
-    world.until_heard(Heard::Disconnected(uid(1), Disconnect::Closed)).await;
+    fixture.wait_for_event(Event::Disconnected(uid(1), Disconnect::Closed)).await;
 }
 
 #[tokio::test]
-async fn a_connection_that_is_reset_ends_the_session_at_once() {
-    let world = World::new().await;
-    let mut connection = Connection::websocket(world.address, &[]).await;
-    connection.ask(&full(1, 0)).await;
-    // A reset and not an orderly end: unread bytes and no lingering.
+async fn connection_reset_ends_the_session_immediately() {
+    let fixture = Fixture::new().await;
+    let mut connection = Connection::websocket(fixture.address, &[]).await;
+    connection.round_trip(&full_report(1, 0)).await;
+    // Zero linger makes the close a reset.
     connection.stream.set_zero_linger().expect("linger");
     drop(connection);
-    world.until_heard(Heard::Disconnected(uid(1), Disconnect::Broken)).await;
-    assert!(world.server.agents().is_empty());
+    fixture.wait_for_event(Event::Disconnected(uid(1), Disconnect::Broken)).await;
+    assert!(fixture.server.agents().is_empty());
 }
 
 #[tokio::test]
-async fn s27_a_write_that_the_peer_does_not_take_ends_the_connection() {
+async fn s27_write_timeout_ends_the_connection() {
     let settings = Settings { write_timeout: Duration::from_millis(300), ..Settings::default() };
-    let world = World::with(settings).await;
-    let mut connection = Connection::websocket(world.address, &[]).await;
-    connection.ask(&full(1, 0)).await;
-    let agent = world.server.agents().get(uid(1)).expect("a live agent");
+    let fixture = Fixture::with(settings).await;
+    let mut connection = Connection::websocket(fixture.address, &[]).await;
+    connection.round_trip(&full_report(1, 0)).await;
+    let agent = fixture.server.agents().get(uid(1)).expect("a live agent");
     let body = "x".repeat(15 << 20);
     let file = opamp_proto::wire::AgentConfigFile { body: body.into(), ..Default::default() };
     let map = opamp_proto::wire::AgentConfigMap { config_map: [(String::new(), file)].into() };
     agent.offer_config(Some(opamp_proto::server::ConfigOffer::new(map)));
-    world.until_heard(Heard::Disconnected(uid(1), Disconnect::Broken)).await;
+    fixture.wait_for_event(Event::Disconnected(uid(1), Disconnect::Broken)).await;
     drop(connection);
 }
 
 #[tokio::test]
-async fn s26_a_port_can_be_used_again_at_once() {
+async fn s26_port_can_be_reused_immediately() {
     let mut address = "127.0.0.1:0".parse::<std::net::SocketAddr>().unwrap();
     for round in 0..50 {
         let listener = TcpListener::bind(address).await.unwrap_or_else(|e| panic!("round {round}: {e}"));
         address = listener.local_addr().unwrap();
-        let server = Server::new(Noting(Default::default()), Settings::default());
+        let server = Server::new(RecordingHandler(Default::default()), Settings::default());
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         let serving = server.clone();
         let task =
             tokio::spawn(async move { serving.serve(listener, None, async { drop(stopped.await) }).await });
         let mut connection = Connection::websocket(address, &[]).await;
-        connection.ask(&full(1, 0)).await;
+        connection.round_trip(&full_report(1, 0)).await;
         stop.send(()).unwrap();
         task.await.unwrap().unwrap();
         let closing = tokio::spawn(async move { server.close(Duration::from_secs(10)).await });
@@ -94,53 +94,53 @@ async fn s26_a_port_can_be_used_again_at_once() {
 
 #[tokio::test]
 async fn revoke_2_the_application_can_close_an_agents_connection() {
-    let world = World::new().await;
-    let mut connection = Connection::websocket(world.address, &[]).await;
-    connection.ask(&full(1, 0)).await;
-    world.server.agents().get(uid(1)).expect("live").close(CloseReason::Policy);
+    let fixture = Fixture::new().await;
+    let mut connection = Connection::websocket(fixture.address, &[]).await;
+    connection.round_trip(&full_report(1, 0)).await;
+    fixture.server.agents().get(uid(1)).expect("live").close(CloseReason::Policy);
     assert_eq!(connection.next().await.and_then(|frame| frame.close_code()), Some(1008));
-    until("the session to end", || world.server.agents().is_empty()).await;
+    until("the session to end", || fixture.server.agents().is_empty()).await;
 }
 
 #[tokio::test]
 async fn the_application_ends_one_agents_session_and_leaves_its_connection_alone() {
-    let world = World::new().await;
-    let mut connection = Connection::websocket(world.address, &[]).await;
+    let fixture = Fixture::new().await;
+    let mut connection = Connection::websocket(fixture.address, &[]).await;
     for number in [1, 2, 3] {
-        connection.ask(&full(number, 0)).await;
+        connection.round_trip(&full_report(number, 0)).await;
     }
     for number in [1, 3] {
-        let agent = world.server.agents().get(uid(number)).expect("live");
-        world.server.end(&agent, CloseReason::Policy);
-        world.server.end(&agent, CloseReason::Policy);
-        let ended = Heard::Disconnected(uid(number), Disconnect::Server(CloseReason::Policy));
-        assert_eq!(world.heard().iter().filter(|heard| **heard == ended).count(), 1, "once");
-        // Nothing is sent to it any more.
+        let agent = fixture.server.agents().get(uid(number)).expect("live");
+        fixture.server.end(&agent, CloseReason::Policy);
+        fixture.server.end(&agent, CloseReason::Policy);
+        let ended = Event::Disconnected(uid(number), Disconnect::Server(CloseReason::Policy));
+        assert_eq!(fixture.events().iter().filter(|heard| **heard == ended).count(), 1, "once");
+        // An ended session gets no more offers.
         agent.offer_config(Some(offer()));
     }
-    assert_eq!(connection.ask(&bare(2, 1)).await.remote_config, None);
-    assert_eq!(world.server.agents().len(), 1);
-    let back = connection.ask(&bare(1, 1)).await;
+    assert_eq!(connection.round_trip(&heartbeat(2, 1)).await.remote_config, None);
+    assert_eq!(fixture.server.agents().len(), 1);
+    let readmitted = connection.round_trip(&heartbeat(1, 1)).await;
     assert_eq!(
-        (back.instance_uid, back.flags),
+        (readmitted.instance_uid, readmitted.flags),
         (uid(1).to_bytes(), 1),
         "admitted anew, and asked for everything"
     );
-    assert_eq!(world.heard().iter().filter(|heard| **heard == Heard::Admitted(uid(1))).count(), 2);
-    assert_eq!(world.server.agents().len(), 2);
+    assert_eq!(fixture.events().iter().filter(|heard| **heard == Event::Admitted(uid(1))).count(), 2);
+    assert_eq!(fixture.server.agents().len(), 2);
 }
 
 #[tokio::test]
 async fn the_application_ends_the_session_of_a_poller() {
-    let world = World::new().await;
-    let mut connection = Connection::to(world.address).await;
-    connection.exchange(&[], &full(1, 0)).await;
-    let agent = world.server.agents().get(uid(1)).expect("live");
-    world.server.end(&agent, CloseReason::Policy);
-    world.until_heard(Heard::Disconnected(uid(1), Disconnect::Server(CloseReason::Policy))).await;
-    assert!(world.server.agents().is_empty());
-    connection.exchange(&[], &full(1, 1)).await;
-    assert!(world.server.agents().get(uid(1)).is_some(), "it is let in anew");
+    let fixture = Fixture::new().await;
+    let mut connection = Connection::to(fixture.address).await;
+    connection.exchange(&[], &full_report(1, 0)).await;
+    let agent = fixture.server.agents().get(uid(1)).expect("live");
+    fixture.server.end(&agent, CloseReason::Policy);
+    fixture.wait_for_event(Event::Disconnected(uid(1), Disconnect::Server(CloseReason::Policy))).await;
+    assert!(fixture.server.agents().is_empty());
+    connection.exchange(&[], &full_report(1, 1)).await;
+    assert!(fixture.server.agents().get(uid(1)).is_some(), "it is let in anew");
 }
 
 fn offer() -> Arc<ConfigOffer> {
@@ -149,17 +149,17 @@ fn offer() -> Arc<ConfigOffer> {
 }
 
 #[tokio::test]
-async fn how_often_an_offer_was_made_is_known_when_the_agent_comes_back() {
-    let world = World::new().await;
+async fn offer_count_survives_a_reconnect() {
+    let fixture = Fixture::new().await;
     for times in 1..=3 {
-        let mut connection = Connection::websocket(world.address, &[]).await;
-        connection.ask(&full(1, 0)).await;
-        let agent = world.server.agents().get(uid(1)).expect("live");
+        let mut connection = Connection::websocket(fixture.address, &[]).await;
+        connection.round_trip(&full_report(1, 0)).await;
+        let agent = fixture.server.agents().get(uid(1)).expect("live");
         agent.offer_config(Some(offer()));
         assert!(connection.next().await.expect("an offer").message().remote_config.is_some());
         let state = agent.read(|session| session.offered().expect("an offer").1);
         assert!(matches!(state, OfferState::Sent { times: sent, .. } if sent == times), "{times}: {state:?}");
         drop(connection);
-        until("the session to end", || world.server.agents().is_empty()).await;
+        until("the session to end", || fixture.server.agents().is_empty()).await;
     }
 }

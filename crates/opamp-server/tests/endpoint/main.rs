@@ -1,5 +1,5 @@
-//! The endpoint as a peer sees it, over real sockets on loopback, with a client that does exactly what it is told.
-//! One module per chapter; names begin with the id of what they prove.
+//! Black-box tests of the endpoint over loopback sockets, with a scripted client. One module per topic. Test names
+//! start with the ID of the requirement that they cover.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

@@ -4,7 +4,7 @@
 use host_proto::DesiredState;
 use host_proto::desired::{HttpRoute, Ingress};
 
-/// Puts into `rest` what `before` served and `own` does not name.
+/// Copies into `rest` the ingress routes and certificates of `before` that `own` does not list.
 pub(super) fn keep(before: &DesiredState, own: &DesiredState, rest: &mut DesiredState) {
     let Some(ingress) = &before.ingress else { return };
     let unnamed = |route: &HttpRoute| {

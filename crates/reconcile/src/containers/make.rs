@@ -1,16 +1,16 @@
-//! A replica without the right container: what must be there before one is made, and what must be gone.
+//! Plans container creation: what must exist first, and what must be removed.
 
 use host_proto::desired::{DesiredRun, Kind, Mount, MountSource, Pull, ReplicaSpec, VolumeState};
 use host_proto::id::NetworkId;
 
-use super::removal::ladder;
-use super::{Grouped, leaving, title, writers};
+use super::removal::removal_actions;
+use super::{Grouped, planned_removals, title, writers};
 use crate::action::Action;
 use crate::actual::{Container, ContainerState};
-use crate::adoption::excludes;
+use crate::adoption::conflicts_with;
 use crate::images::pull_name;
 use crate::item::{Item, Phase};
-use crate::plan::{Planner, Step, Why};
+use crate::plan::{HoldReason, Planner, Step};
 
 /// Plans a new container, in place of `old` if there is one.
 pub(super) fn create(
@@ -21,16 +21,16 @@ pub(super) fn create(
 ) {
     let item = Item::Replica(spec.replica_id.clone());
     pull(planner, spec);
-    let begin = replacing(planner, spec, old)
-        .and_then(|()| before(planner, spec, grouped))
+    let prepared = check_replaceable(planner, spec, old)
+        .and_then(|()| prerequisites(planner, spec, grouped))
         .and_then(|waits| planner.needs(waits));
-    let needs = match begin {
+    let needs = match prepared {
         Ok(needs) => needs,
-        Err(why) => return planner.hold(item, title(spec), why),
+        Err(reason) => return planner.hold(item, title(spec), reason),
     };
     let mut actions = Vec::new();
     if let Some(old) = old {
-        actions.extend(ladder(old, Some(spec.stop.grace_ms), planner.memory.failures(&item)));
+        actions.extend(removal_actions(old, Some(spec.stop.grace_ms), planner.retries.failures(&item)));
     }
     let name = spec.name.clone();
     actions.push(Action::CreateContainer { replica: spec.replica_id.clone(), name: name.clone() });
@@ -40,31 +40,39 @@ pub(super) fn create(
     planner.step(Step { item, title: title(spec), phase: Phase::Replicas, needs, actions });
 }
 
-/// Whether the container that is there may go. One that is dead cannot run again, so adopting does not keep it.
-fn replacing(planner: &Planner<'_>, spec: &ReplicaSpec, old: Option<&Container>) -> Result<(), Why> {
+/// Checks that the existing container may be replaced. A dead one cannot run again, so adoption does not protect it.
+fn check_replaceable(
+    planner: &Planner<'_>,
+    spec: &ReplicaSpec,
+    old: Option<&Container>,
+) -> Result<(), HoldReason> {
     let Some(old) = old else { return Ok(()) };
     if old.state == ContainerState::Removing {
-        return Err(Why::Busy);
+        return Err(HoldReason::Busy);
     }
     if !planner.allowed.fresh {
-        return Err(Why::NotFresh);
+        return Err(HoldReason::NotFresh);
     }
     let same = old.spec_hash == spec.spec_hash;
-    if planner.allowed.adopt && !same { Err(Why::Adopt) } else { Ok(()) }
+    if planner.allowed.adopt && !same { Err(HoldReason::Adopt) } else { Ok(()) }
 }
 
-/// Everything that must have been done before, or why it cannot be.
-fn before(planner: &Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) -> Result<Vec<Item>, Why> {
+/// Returns the items that must complete before creation, or why it is blocked.
+fn prerequisites(
+    planner: &Planner<'_>,
+    spec: &ReplicaSpec,
+    grouped: &Grouped<'_>,
+) -> Result<Vec<Item>, HoldReason> {
     if spec.desired == DesiredRun::Running {
         may_start(planner, spec, grouped, true)?;
     }
     for attachment in &spec.networks {
         network_name(planner, &attachment.network_id)?;
     }
-    listed(planner, spec)?;
-    let mut waits = sources(spec);
+    check_mounts_listed(planner, spec)?;
+    let mut waits = dependencies(spec);
     waits.push(Item::Image(pull_name(&spec.image)));
-    waits.extend(turns(planner, spec, grouped)?);
+    waits.extend(conflicting_removals(planner, spec, grouped)?);
     // A job is started as soon as its container exists.
     if spec.desired != DesiredRun::Stopped {
         waits.extend(writers::check(planner, spec, grouped)?);
@@ -72,20 +80,22 @@ fn before(planner: &Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) -> R
     Ok(waits)
 }
 
-/// Whether a replica may be started: not when it is fenced (R85), and the first time only when what it depends on is
-/// ready. Replicas of other hosts are the control plane's business.
+/// Checks that a replica may start: it is not fenced (R85) and, on its first start, its dependencies are ready. The
+/// control plane handles dependencies on other hosts.
 pub(super) fn may_start(
     planner: &Planner<'_>,
     spec: &ReplicaSpec,
     grouped: &Grouped<'_>,
     first: bool,
-) -> Result<(), Why> {
+) -> Result<(), HoldReason> {
     if planner.desired.fenced_replica_ids.contains(&spec.replica_id) {
-        return Err(Why::Fenced);
+        return Err(HoldReason::Fenced);
     }
     let is_confirmed = planner.allowed.fresh && !planner.allowed.unclaimed.contains(&spec.replica_id);
     if spec.wait_for_server && !is_confirmed {
-        return Err(Why::Waits(vec!["the server to confirm that it still belongs here".to_owned()]));
+        return Err(HoldReason::WaitingFor(vec![
+            "the server to confirm that it still belongs here".to_owned(),
+        ]));
     }
     if !first || spec.depends_on.is_empty() {
         return Ok(());
@@ -96,37 +106,42 @@ pub(super) fn may_start(
         .iter()
         .filter(|other| spec.depends_on.contains(&other.replica_id))
         .filter(|other| {
-            let container = grouped.main.get(&other.replica_id);
-            !container
-                .is_some_and(|it| it.spec_hash == other.spec_hash && it.is_ready_by(&other.health.check))
+            let container = grouped.primary.get(&other.replica_id);
+            !container.is_some_and(|it| it.spec_hash == other.spec_hash && it.is_ready(&other.health.check))
         })
         .map(|other| format!("{} to be ready", title(other)))
         .collect();
-    if unready.is_empty() { Ok(()) } else { Err(Why::Waits(unready)) }
+    if unready.is_empty() { Ok(()) } else { Err(HoldReason::WaitingFor(unready)) }
 }
 
-/// Containers that must give something back first: the turn of a singleton, an address, or a volume. One that is made and
-/// not started takes nobody's turn.
-pub(super) fn turns(
+/// Returns the removals that must first release a singleton slot, an address or a volume. A container that is created
+/// but not started holds no singleton slot.
+pub(super) fn conflicting_removals(
     planner: &Planner<'_>,
     spec: &ReplicaSpec,
     grouped: &Grouped<'_>,
-) -> Result<Vec<Item>, Why> {
-    let leaving = leaving(planner);
-    let once = spec.kind == Kind::Singleton && spec.desired == DesiredRun::Running;
+) -> Result<Vec<Item>, HoldReason> {
+    let removals = planned_removals(planner);
+    let is_singleton = spec.kind == Kind::Singleton && spec.desired == DesiredRun::Running;
     let mut waits = Vec::new();
-    for other in grouped.main.values().filter(|other| other.replica_id != spec.replica_id) {
+    for other in grouped.primary.values().filter(|other| other.replica_id != spec.replica_id) {
         let unclaimed = planner.allowed.unclaimed.contains(&other.replica_id);
-        let twin = once && other.service_id == spec.service_id && (other.is_active() || unclaimed);
-        let address =
-            spec.networks.iter().find(|wanted| other.networks.values().any(|ip| *ip == Some(wanted.ip)));
-        let volume = in_the_way(planner, spec, other);
-        if leaving.contains(&other.id) && (twin || address.is_some() || volume.is_some()) {
+        let singleton_conflict =
+            is_singleton && other.service_id == spec.service_id && (other.is_active() || unclaimed);
+        let address = spec
+            .networks
+            .iter()
+            .find(|attachment| other.networks.values().any(|ip| *ip == Some(attachment.ip)));
+        let volume = storage_conflict(planner, spec, other);
+        if removals.contains(&other.id) && (singleton_conflict || address.is_some() || volume.is_some()) {
             waits.push(Item::Replica(other.replica_id.clone()));
-        } else if let Some(why) = volume {
-            return Err(why);
-        } else if twin {
-            return Err(Why::Waits(vec![format!("{} to be removed, because it is a singleton", other.name)]));
+        } else if let Some(reason) = volume {
+            return Err(reason);
+        } else if singleton_conflict {
+            return Err(HoldReason::WaitingFor(vec![format!(
+                "{} to be removed, because it is a singleton",
+                other.name
+            )]));
         } else if let (Some(address), true) = (address, unclaimed) {
             return Err(in_use(planner, format!("address {}", address.ip), other));
         }
@@ -134,41 +149,41 @@ pub(super) fn turns(
     Ok(waits)
 }
 
-/// The same for one that ran before: only the volume counts.
-pub(super) fn volumes_are_free(
+/// Like `conflicting_removals`, for a container that ran before: only volumes are checked.
+pub(super) fn volume_conflict_removals(
     planner: &Planner<'_>,
     spec: &ReplicaSpec,
     grouped: &Grouped<'_>,
-) -> Result<Vec<Item>, Why> {
-    let leaving = leaving(planner);
+) -> Result<Vec<Item>, HoldReason> {
+    let removals = planned_removals(planner);
     let mut waits = Vec::new();
-    for other in grouped.main.values().filter(|other| other.replica_id != spec.replica_id) {
-        match in_the_way(planner, spec, other) {
+    for other in grouped.primary.values().filter(|other| other.replica_id != spec.replica_id) {
+        match storage_conflict(planner, spec, other) {
             None => {}
-            Some(_) if leaving.contains(&other.id) => waits.push(Item::Replica(other.replica_id.clone())),
-            Some(why) => return Err(why),
+            Some(_) if removals.contains(&other.id) => waits.push(Item::Replica(other.replica_id.clone())),
+            Some(reason) => return Err(reason),
         }
     }
     Ok(waits)
 }
 
-/// Why a replica may not run beside a container that has a volume which it writes to. How those that the control plane names
-/// take turns is its own business; of what it does not name it knows nothing, so it cannot have meant both to run.
-fn in_the_way(planner: &Planner<'_>, spec: &ReplicaSpec, other: &Container) -> Option<Why> {
+/// Returns why a replica must not run while `other` mounts a volume that it writes to. The control plane orders the
+/// replicas that it lists, but it cannot have intended to run one beside a container that it does not know.
+fn storage_conflict(planner: &Planner<'_>, spec: &ReplicaSpec, other: &Container) -> Option<HoldReason> {
     let listed = planner.desired.replicas.iter().find(|it| it.replica_id == other.replica_id);
     let unclaimed = |id| planner.allowed.unclaimed.contains(id);
-    let stranger = listed.is_none() || unclaimed(&other.replica_id);
+    let unknown_to_server = listed.is_none() || unclaimed(&other.replica_id);
     let may_run = other.is_active() || unclaimed(&other.replica_id);
     if spec.desired != DesiredRun::Running
         || spec.service_id != other.service_id
-        || stranger == unclaimed(&spec.replica_id)
+        || unknown_to_server == unclaimed(&spec.replica_id)
         || !may_run
-        || listed.is_some_and(|listed| !excludes(spec, listed))
+        || listed.is_some_and(|listed| !conflicts_with(spec, listed))
     {
         return None;
     }
-    if !stranger {
-        return Some(Why::Waits(vec![format!(
+    if !unknown_to_server {
+        return Some(HoldReason::WaitingFor(vec![format!(
             "{} to be removed, because it writes to the same storage",
             other.name
         )]));
@@ -178,8 +193,8 @@ fn in_the_way(planner: &Planner<'_>, spec: &ReplicaSpec, other: &Container) -> O
         _ => None,
     };
     let written = spec.mounts.iter().filter(|mount| !mount.read_only).filter_map(name);
-    let held = written.into_iter().find(|name| other.volumes.contains(*name));
-    match (held, listed) {
+    let shared_volume = written.into_iter().find(|name| other.volumes.contains(*name));
+    match (shared_volume, listed) {
         (Some(name), _) => Some(in_use(planner, format!("volume `{name}`"), other)),
         (None, Some(_)) if spec.kind != Kind::Singleton => {
             Some(in_use(planner, "its writable storage".to_owned(), other))
@@ -188,12 +203,12 @@ fn in_the_way(planner: &Planner<'_>, spec: &ReplicaSpec, other: &Container) -> O
     }
 }
 
-fn in_use(planner: &Planner<'_>, what: String, by: &Container) -> Why {
-    Why::InUse { what, by: by.name.clone(), adopting: planner.allowed.adopt }
+fn in_use(planner: &Planner<'_>, what: String, by: &Container) -> HoldReason {
+    HoldReason::InUse { resource: what, by: by.name.clone(), adopting: planner.allowed.adopt }
 }
 
-/// Networks, volumes and files that a container stands on.
-pub(crate) fn sources(spec: &ReplicaSpec) -> Vec<Item> {
+/// Returns the networks, volumes and files that a replica depends on.
+pub(crate) fn dependencies(spec: &ReplicaSpec) -> Vec<Item> {
     let networks = spec.networks.iter().map(|attachment| Item::Network(attachment.network_id.clone()));
     let mounts = spec.mounts.iter().filter_map(|mount| match &mount.source {
         MountSource::Volume { volume_id } => Some(Item::Volume(volume_id.clone())),
@@ -203,28 +218,28 @@ pub(crate) fn sources(spec: &ReplicaSpec) -> Vec<Item> {
     networks.chain(mounts).collect()
 }
 
-/// The engine's name of a network of the state.
-pub(super) fn network_name<'a>(planner: &Planner<'a>, id: &NetworkId) -> Result<&'a str, Why> {
+/// Returns the engine name of a network in the state.
+pub(super) fn network_name<'a>(planner: &Planner<'a>, id: &NetworkId) -> Result<&'a str, HoldReason> {
     let network = planner.desired.networks.iter().find(|network| network.id == *id);
     network
         .map(|network| network.name.as_str())
-        .ok_or_else(|| Why::Refused(format!("its network {id} is not in the desired state")))
+        .ok_or_else(|| HoldReason::Refused(format!("its network {id} is not in the desired state")))
 }
 
-/// Whether the state lists the volumes and files that it mounts.
-fn listed(planner: &Planner<'_>, spec: &ReplicaSpec) -> Result<(), Why> {
+/// Checks that the state lists the volumes and files that the replica mounts.
+fn check_mounts_listed(planner: &Planner<'_>, spec: &ReplicaSpec) -> Result<(), HoldReason> {
     for mount in &spec.mounts {
         match &mount.source {
             MountSource::Volume { volume_id } => {
                 let volume = planner.desired.volume(volume_id);
                 if volume.is_none_or(|volume| volume.state == VolumeState::Delete) {
-                    return Err(Why::Refused(format!(
+                    return Err(HoldReason::Refused(format!(
                         "its volume {volume_id} is not kept in the desired state"
                     )));
                 }
             }
             MountSource::File { file_id } if planner.desired.file(file_id).is_none() => {
-                return Err(Why::Refused(format!("its file {file_id} is not in the desired state")));
+                return Err(HoldReason::Refused(format!("its file {file_id} is not in the desired state")));
             }
             MountSource::File { .. } | MountSource::Tmpfs { .. } | MountSource::HostPath { .. } => {}
         }
@@ -232,14 +247,14 @@ fn listed(planner: &Planner<'_>, spec: &ReplicaSpec) -> Result<(), Why> {
     Ok(())
 }
 
-/// Plans the image, once for all replicas that run it.
+/// Plans the image pull, once for all replicas that use it.
 fn pull(planner: &mut Planner<'_>, spec: &ReplicaSpec) {
     let image = pull_name(&spec.image);
     let item = Item::Image(image.clone());
-    let there = planner.actual.images.contains(&image);
-    // What is named by its digest cannot have become another one.
-    let again = spec.image.pull == Pull::Always && spec.image.digest.is_none();
-    if (there && !again) || planner.is_planned(&item) || planner.plan.mentions(&item) {
+    let present = planner.actual.images.contains(&image);
+    // An image pinned by digest cannot change.
+    let repull = spec.image.pull == Pull::Always && spec.image.digest.is_none();
+    if (present && !repull) || planner.is_planned(&item) || planner.plan.mentions(&item) {
         return;
     }
     let title = format!("image {image}");
@@ -247,7 +262,7 @@ fn pull(planner: &mut Planner<'_>, spec: &ReplicaSpec) {
         return planner.hold(
             item,
             title,
-            Why::Refused("not on this host, and the pull policy forbids pulling".to_owned()),
+            HoldReason::Refused("not on this host, and the pull policy forbids pulling".to_owned()),
         );
     }
     let actions = vec![Action::PullImage { image }];

@@ -1,4 +1,4 @@
-//! Containers that should not be there: of replicas that the state does not list, that it lists as absent, and doubles.
+//! Plans the removal of unlisted, `absent` and duplicate containers.
 
 use std::collections::BTreeMap;
 
@@ -9,28 +9,28 @@ use super::{Grouped, title};
 use crate::action::Action;
 use crate::actual::{Container, ContainerState};
 use crate::item::{Item, Phase};
-use crate::plan::{Planner, Step, Why};
+use crate::plan::{HoldReason, Planner, Step};
 
-/// Plans the removals. Only those of replicas that the state does not name at all count against the budget: the budget
-/// is there for a list that came out empty by a fault (R33), and `absent` is a clear word.
+/// Plans the removals. Only unlisted replicas count against the budget, which guards against an accidentally empty list
+/// (R33); `absent` is explicit.
 pub(super) fn plan(
     planner: &mut Planner<'_>,
     specs: &BTreeMap<&ReplicaId, &ReplicaSpec>,
     grouped: &Grouped<'_>,
 ) {
-    let unlisted = grouped.main.keys().filter(|id| !specs.contains_key(*id)).count();
+    let unlisted = grouped.primary.keys().filter(|id| !specs.contains_key(*id)).count();
     let count = u32::try_from(unlisted).unwrap_or(u32::MAX);
     let lock = planner.removal_lock();
-    let over = count > planner.allowed.removals.replicas;
-    if lock.is_none() && over {
+    let over_budget = count > planner.allowed.removals.replicas;
+    if lock.is_none() && over_budget {
         planner.plan.refused.replicas = count;
     }
-    for (id, container) in &grouped.main {
+    for (id, container) in &grouped.primary {
         let item = Item::Replica((*id).clone());
         match specs.get(id) {
             None => {
-                let why = lock.clone().or(over.then_some(Why::Budget));
-                remove(planner, item, container.title.clone(), container, None, why);
+                let reason = lock.clone().or(over_budget.then_some(HoldReason::Budget));
+                remove(planner, item, container.title.clone(), container, None, reason);
             }
             Some(spec) if spec.desired == DesiredRun::Absent => {
                 remove(planner, item, title(spec), container, Some(spec), lock.clone());
@@ -38,7 +38,7 @@ pub(super) fn plan(
             Some(_) => {}
         }
     }
-    for container in &grouped.surplus {
+    for container in &grouped.duplicates {
         let item = Item::Container(container.id.clone());
         let name = format!("{} ({})", container.title, container.name);
         remove(planner, item, name, container, None, lock.clone());
@@ -51,20 +51,21 @@ fn remove(
     title: String,
     container: &Container,
     spec: Option<&ReplicaSpec>,
-    lock: Option<Why>,
+    lock: Option<HoldReason>,
 ) {
     if container.state == ContainerState::Removing {
-        return planner.hold(item, title, Why::Busy);
+        return planner.hold(item, title, HoldReason::Busy);
     }
-    if let Some(why) = lock {
-        return planner.hold(item, title, why);
+    if let Some(reason) = lock {
+        return planner.hold(item, title, reason);
     }
-    let actions = ladder(container, spec.map(|spec| spec.stop.grace_ms), planner.memory.failures(&item));
+    let actions =
+        removal_actions(container, spec.map(|spec| spec.stop.grace_ms), planner.retries.failures(&item));
     planner.step(Step { item, title, phase: Phase::Replicas, needs: Vec::new(), actions });
 }
 
-/// The rungs of R30: ask it to stop; kill it; remove it by force. Each failure leads to the next.
-pub(super) fn ladder(container: &Container, grace_ms: Option<u64>, failures: u32) -> Vec<Action> {
+/// Returns the escalation step of R30 for the number of failures so far: stop, then kill, then force removal.
+pub(super) fn removal_actions(container: &Container, grace_ms: Option<u64>, failures: u32) -> Vec<Action> {
     let id = || container.id.clone();
     let remove = |force| Action::RemoveContainer { container: id(), force };
     let runs = container.is_active() || container.state == ContainerState::Unknown;

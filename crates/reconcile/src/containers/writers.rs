@@ -8,10 +8,10 @@ use host_proto::desired::{DesiredRun, MountSource, ReplicaSpec, VolumeKind};
 use host_proto::id::ServiceId;
 use host_proto::inventory::{Storage, same_image};
 
-use super::{Grouped, leaving};
+use super::{Grouped, planned_removals};
 use crate::actual::{Actual, Container};
 use crate::item::Item;
-use crate::plan::{Planner, Why};
+use crate::plan::{HoldReason, Planner};
 
 /// A mount that no other container may write.
 struct Exclusive<'a> {
@@ -30,7 +30,7 @@ fn exclusive<'a>(desired: &'a DesiredState, spec: &'a ReplicaSpec) -> impl Itera
     })
 }
 
-/// What is at a mount point. A volume that binds a host path is that path too.
+/// Returns the storage at a mount point. A volume that binds a host path counts as both.
 fn storage(desired: &DesiredState, spec: &ReplicaSpec, target: &str) -> Option<Vec<Storage>> {
     let Some(mount) = spec.mounts.iter().find(|it| it.target == target) else {
         return Some(vec![Storage::volume(spec.inherited_volumes.get(target)?, None)]);
@@ -54,26 +54,27 @@ pub(super) fn check(
     planner: &Planner<'_>,
     spec: &ReplicaSpec,
     grouped: &Grouped<'_>,
-) -> Result<Vec<Item>, Why> {
+) -> Result<Vec<Item>, HoldReason> {
     let mut needs = Vec::new();
-    for mine in exclusive(planner.desired, spec) {
-        let waits =
-            |name: &str| Why::Waits(vec![format!("{name} to stop, because it writes to {}", mine.storage)]);
-        if let Some(name) = foreign_writer(planner.actual, spec, &mine.storage) {
+    for claim in exclusive(planner.desired, spec) {
+        let waits = |name: &str| {
+            HoldReason::WaitingFor(vec![format!("{name} to stop, because it writes to {}", claim.storage)])
+        };
+        if let Some(name) = foreign_writer(planner.actual, spec, &claim.storage) {
             return Err(waits(name));
         }
         let mut others = planner.desired.replicas.iter().filter(|it| it.replica_id != spec.replica_id);
         if let Some(other) =
-            others.find(|it| may_run(planner, it, grouped) && competes(planner, spec, &mine, it))
+            others.find(|it| may_run(planner, it, grouped) && competes(planner, spec, &claim, it))
         {
             return Err(waits(&other.name));
         }
         for (item, other) in unlisted(planner, grouped) {
-            let may_run = other.is_active() || planner.memory.is_busy(&item);
-            if !may_run || mine.except.contains(&other.service_id) || !writes(other, spec, &mine) {
+            let may_run = other.is_active() || planner.retries.is_busy(&item);
+            if !may_run || claim.except.contains(&other.service_id) || !writes(other, spec, &claim) {
                 continue;
             }
-            if !leaving(planner).contains(&other.id) {
+            if !planned_removals(planner).contains(&other.id) {
                 return Err(waits(&other.name));
             }
             needs.push(item);
@@ -82,13 +83,13 @@ pub(super) fn check(
     Ok(needs)
 }
 
-/// Names a foreign container that somebody started beside a running replica.
+/// Returns a warning if a foreign container writes to a running replica's storage.
 pub(crate) fn warning(desired: &DesiredState, actual: &Actual, spec: &ReplicaSpec) -> Option<String> {
-    exclusive(desired, spec).find_map(|mine| {
-        let name = foreign_writer(actual, spec, &mine.storage)?;
+    exclusive(desired, spec).find_map(|claim| {
+        let name = foreign_writer(actual, spec, &claim.storage)?;
         Some(format!(
             "container {name} also writes to {}; stop it to avoid corrupting the data",
-            mine.storage
+            claim.storage
         ))
     })
 }
@@ -101,34 +102,35 @@ fn foreign_writer<'a>(actual: &'a Actual, spec: &ReplicaSpec, storage: &Storage)
 /// Whether a listed replica runs, or this plan or an unfinished step may start it.
 fn may_run(planner: &Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped<'_>) -> bool {
     let item = Item::Replica(spec.replica_id.clone());
-    grouped.main.get(&spec.replica_id).is_some_and(|it| it.is_active())
+    grouped.primary.get(&spec.replica_id).is_some_and(|it| it.is_active())
         || (spec.desired == DesiredRun::Running
-            && (planner.is_planned(&item) || planner.memory.is_busy(&item)))
+            && (planner.is_planned(&item) || planner.retries.is_busy(&item)))
 }
 
 /// A project's jobs are meant to run beside its replicas, and so is a replica that does not claim the storage.
-fn competes(planner: &Planner<'_>, spec: &ReplicaSpec, mine: &Exclusive<'_>, other: &ReplicaSpec) -> bool {
+fn competes(planner: &Planner<'_>, spec: &ReplicaSpec, claim: &Exclusive<'_>, other: &ReplicaSpec) -> bool {
     let same_project = spec.project == other.project;
     let job = same_project && [spec.desired, other.desired].contains(&DesiredRun::Job);
     let related = same_project || same_image(&spec.image.reference, &other.image.reference);
-    !job && !mine.except.contains(&other.service_id)
-        && exclusive(planner.desired, other).any(|its| mine.storage.conflicts(&its.storage, related))
+    !job && !claim.except.contains(&other.service_id)
+        && exclusive(planner.desired, other)
+            .any(|other_claim| claim.storage.conflicts(&other_claim.storage, related))
 }
 
-/// Our containers that the state does not describe.
+/// Returns the managed containers that the state does not list.
 fn unlisted<'a>(planner: &Planner<'_>, grouped: &Grouped<'a>) -> Vec<(Item, &'a Container)> {
     let listed: BTreeSet<_> = planner.desired.replicas.iter().map(|it| &it.replica_id).collect();
-    let main = grouped.main.iter().filter(|(id, _)| !listed.contains(*id));
+    let main = grouped.primary.iter().filter(|(id, _)| !listed.contains(*id));
     let main = main.map(|(id, it)| (Item::Replica((*id).clone()), *it));
-    main.chain(grouped.surplus.iter().map(|it| (Item::Container(it.id.clone()), *it))).collect()
+    main.chain(grouped.duplicates.iter().map(|it| (Item::Container(it.id.clone()), *it))).collect()
 }
 
-fn writes(other: &Container, spec: &ReplicaSpec, mine: &Exclusive<'_>) -> bool {
+fn writes(other: &Container, spec: &ReplicaSpec, claim: &Exclusive<'_>) -> bool {
     let related = other.title.split('/').next() == Some(&spec.project);
-    let is_subpath = mine.storage.volume.is_some() && !mine.storage.path.is_empty();
+    let is_subpath = claim.storage.volume.is_some() && !claim.storage.path.is_empty();
     other.mounts.iter().filter(|it| !it.read_only).any(|it| {
         // The engine does not list a volume's subpath, so the mount point tells subpaths apart.
-        let elsewhere = is_subpath && it.storage.path.is_empty() && it.target != mine.target;
-        !elsewhere && mine.storage.conflicts(&it.storage, related)
+        let elsewhere = is_subpath && it.storage.path.is_empty() && it.target != claim.target;
+        !elsewhere && claim.storage.conflicts(&it.storage, related)
     })
 }

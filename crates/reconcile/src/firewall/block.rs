@@ -1,4 +1,4 @@
-//! Blocks of addresses, as `10.208.4.0/24`: checked when they are read, so that nothing else gets into a table.
+//! CIDR blocks such as `10.208.4.0/24`. They are validated when parsed, so no other text can reach a table.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -6,26 +6,24 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A text that is no block of addresses.
+/// An invalid CIDR block.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid CIDR `{0}`; use one like 10.208.4.0/24 (host bits must be zero)")]
-pub struct BadBlock(String);
+pub struct InvalidCidr(String);
 
-/// A block of IPv4 or IPv6 addresses. A single address is one of full length.
+/// An IPv4 or IPv6 CIDR block. A single address has a full-length prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Block {
-    /// IPv4.
+pub enum Cidr {
     V4(Subnet),
-    /// IPv6.
     V6 {
         /// First address.
         base: Ipv6Addr,
-        /// Bits that all addresses share.
+        /// Prefix length.
         prefix: u8,
     },
 }
 
-/// A block of IPv4 addresses.
+/// An IPv4 CIDR block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subnet {
     base: Ipv4Addr,
@@ -33,29 +31,28 @@ pub struct Subnet {
 }
 
 impl Subnet {
-    /// The block that begins with `base`.
+    /// Creates the block `base/prefix`.
     ///
     /// # Errors
-    /// When the prefix is longer than 32 bits or the base has bits after it.
-    pub fn new(base: Ipv4Addr, prefix: u8) -> Result<Self, BadBlock> {
+    /// If the prefix exceeds 32 bits or `base` has host bits set.
+    pub fn new(base: Ipv4Addr, prefix: u8) -> Result<Self, InvalidCidr> {
         let block = Self { base, prefix };
         if prefix > 32 || block.masked(base) != base.to_bits() {
-            return Err(BadBlock(format!("{base}/{prefix}")));
+            return Err(InvalidCidr(format!("{base}/{prefix}")));
         }
         Ok(block)
     }
 
-    /// Its first address.
+    /// Returns the network address.
     pub fn base(self) -> Ipv4Addr {
         self.base
     }
 
-    /// Its prefix length.
     pub fn prefix(self) -> u8 {
         self.prefix
     }
 
-    /// Whether an address is one of the block.
+    /// Whether the block contains `ip`.
     pub fn contains(self, ip: Ipv4Addr) -> bool {
         self.masked(ip) == self.base.to_bits()
     }
@@ -73,21 +70,21 @@ impl Subnet {
 }
 
 impl FromStr for Subnet {
-    type Err = BadBlock;
+    type Err = InvalidCidr;
 
-    fn from_str(text: &str) -> Result<Self, BadBlock> {
+    fn from_str(text: &str) -> Result<Self, InvalidCidr> {
         match text.parse()? {
-            Block::V4(subnet) => Ok(subnet),
-            Block::V6 { .. } => Err(BadBlock(text.to_owned())),
+            Cidr::V4(subnet) => Ok(subnet),
+            Cidr::V6 { .. } => Err(InvalidCidr(text.to_owned())),
         }
     }
 }
 
-impl FromStr for Block {
-    type Err = BadBlock;
+impl FromStr for Cidr {
+    type Err = InvalidCidr;
 
-    fn from_str(text: &str) -> Result<Self, BadBlock> {
-        let bad = || BadBlock(text.chars().take(50).collect());
+    fn from_str(text: &str) -> Result<Self, InvalidCidr> {
+        let bad = || InvalidCidr(text.chars().take(50).collect());
         let (base, prefix) = match text.split_once('/') {
             Some((base, prefix)) => (base, Some(prefix.parse::<u8>().map_err(|_| bad())?)),
             None => (text, None),
@@ -113,7 +110,7 @@ impl fmt::Display for Subnet {
     }
 }
 
-impl fmt::Display for Block {
+impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::V4(subnet) => subnet.fmt(f),
@@ -139,11 +136,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_are_read_strictly() {
-        for good in ["10.208.0.0/12", "0.0.0.0/0", "1.2.3.4/32", "fd00::/8", "::/0", "::1/128"] {
-            assert_eq!(good.parse::<Block>().map(|block| block.to_string()), Ok(good.to_owned()));
+    fn parses_cidr_strictly() {
+        for valid in ["10.208.0.0/12", "0.0.0.0/0", "1.2.3.4/32", "fd00::/8", "::/0", "::1/128"] {
+            assert_eq!(valid.parse::<Cidr>().map(|block| block.to_string()), Ok(valid.to_owned()));
         }
-        assert_eq!("1.2.3.4".parse::<Block>().map(|block| block.to_string()), Ok("1.2.3.4/32".to_owned()));
+        assert_eq!("1.2.3.4".parse::<Cidr>().map(|block| block.to_string()), Ok("1.2.3.4/32".to_owned()));
         for bad in [
             "10.208.0.1/12",
             "10.0.0.0/33",
@@ -154,7 +151,7 @@ mod tests {
             "10.0.0.0/",
             "1.2.3.4/8; flush",
         ] {
-            assert!(bad.parse::<Block>().is_err(), "{bad}");
+            assert!(bad.parse::<Cidr>().is_err(), "{bad}");
         }
         assert!("fd00::/8".parse::<Subnet>().is_err());
         let range: Subnet = "10.208.0.0/12".parse().unwrap();

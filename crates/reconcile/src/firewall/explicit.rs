@@ -1,17 +1,17 @@
-//! The rules that a state names itself, each as one line of a table. Only checked values get into a line; the comment,
-//! which is free text, loses what could end a string.
+//! Renders each explicit firewall rule as one nftables line. Only validated values are included, and the free-text
+//! comment is stripped of characters that could end the string.
 
 use std::fmt::Write as _;
 
-use host_proto::desired::{Action, Chain, FirewallRule, PortRange, Protocol, Where};
+use host_proto::desired::{Action, AddressMatch, Chain, FirewallRule, PortRange, Protocol};
 
-use super::block::Block;
+use super::block::Cidr;
 use super::ruleset::{Chains, REJECT, Zone};
 
-/// Longest comment in bytes; nftables holds 128 with its end.
+/// Maximum comment length in bytes. nftables allows 128, including the terminator.
 const MAX_COMMENT: usize = 120;
 
-/// Adds a rule to its chain, or says why it cannot be.
+/// Adds a rule to its chain, or returns why it is unsupported.
 pub(super) fn add(rule: &FirewallRule, zones: &[Zone], chains: &mut Chains) -> Result<(), String> {
     let host = rule.chain == Chain::HostIn;
     let chain = match rule.chain {
@@ -21,8 +21,8 @@ pub(super) fn add(rule: &FirewallRule, zones: &[Zone], chains: &mut Chains) -> R
         Chain::MeshIn => return Err("explicit mesh rules are not supported".to_owned()),
         Chain::Unknown => return Err("this version does not support the rule's chain".to_owned()),
     };
-    let src = End::of(&rule.src, zones)?;
-    let dst = End::of(&rule.dst, zones)?;
+    let src = Endpoint::resolve(&rule.src, zones)?;
+    let dst = Endpoint::resolve(&rule.dst, zones)?;
     if let (Some(src), Some(dst)) = (src.is_v4(), dst.is_v4())
         && src != dst
     {
@@ -42,9 +42,9 @@ pub(super) fn add(rule: &FirewallRule, zones: &[Zone], chains: &mut Chains) -> R
     Ok(())
 }
 
-enum End<'a> {
+enum Endpoint<'a> {
     Any,
-    Block(Block),
+    Block(Cidr),
     Zone(&'a Zone),
 }
 
@@ -52,16 +52,18 @@ enum End<'a> {
 enum Side {
     Source,
     Destination,
-    /// The receiver is the host, so a network stands for the host's address in it.
+    /// The destination is the host, so a network means its gateway address.
     HostAddress,
 }
 
-impl<'a> End<'a> {
-    fn of(place: &Where, zones: &'a [Zone]) -> Result<Self, String> {
-        Ok(match place {
-            Where::Any => Self::Any,
-            Where::Cidr(text) => Self::Block(text.parse().map_err(|bad: super::BadBlock| bad.to_string())?),
-            Where::Network(id) => Self::Zone(
+impl<'a> Endpoint<'a> {
+    fn resolve(target: &AddressMatch, zones: &'a [Zone]) -> Result<Self, String> {
+        Ok(match target {
+            AddressMatch::Any => Self::Any,
+            AddressMatch::Cidr(text) => {
+                Self::Block(text.parse().map_err(|bad: super::InvalidCidr| bad.to_string())?)
+            }
+            AddressMatch::Network(id) => Self::Zone(
                 zones
                     .iter()
                     .find(|zone| zone.id == *id)
@@ -73,7 +75,7 @@ impl<'a> End<'a> {
     fn is_v4(&self) -> Option<bool> {
         match self {
             Self::Any => None,
-            Self::Block(block) => Some(matches!(block, Block::V4(_))),
+            Self::Block(block) => Some(matches!(block, Cidr::V4(_))),
             Self::Zone(_) => Some(true),
         }
     }
@@ -86,8 +88,8 @@ impl<'a> End<'a> {
         };
         let _ = match self {
             Self::Any => Ok(()),
-            Self::Block(block @ Block::V4(_)) => write!(line, "ip {address} {block} "),
-            Self::Block(block @ Block::V6 { .. }) => write!(line, "ip6 {address} {block} "),
+            Self::Block(block @ Cidr::V4(_)) => write!(line, "ip {address} {block} "),
+            Self::Block(block @ Cidr::V6 { .. }) => write!(line, "ip6 {address} {block} "),
             Self::Zone(zone) if interface.is_empty() => write!(line, "ip daddr {} ", zone.gateway),
             Self::Zone(zone) => write!(line, "{interface} \"{}\" ip {address} {} ", zone.bridge, zone.subnet),
         };
@@ -95,19 +97,19 @@ impl<'a> End<'a> {
 }
 
 fn ports(proto: Option<Protocol>, ports: &[PortRange]) -> Result<String, String> {
-    let word = proto.map(|proto| match proto {
+    let protocol = proto.map(|proto| match proto {
         Protocol::Tcp => "tcp",
         Protocol::Udp => "udp",
     });
     if ports.is_empty() {
-        return Ok(word.map(|word| format!("meta l4proto {word} ")).unwrap_or_default());
+        return Ok(protocol.map(|protocol| format!("meta l4proto {protocol} ")).unwrap_or_default());
     }
     if let Some(bad) = ports.iter().find(|range| range.first > range.last) {
         return Err(format!("invalid port range {}-{}", bad.first, bad.last));
     }
     let set = merged(ports).iter().map(|(first, last)| span(*first, *last)).collect::<Vec<_>>().join(", ");
-    Ok(match word {
-        Some(word) => format!("{word} dport {{ {set} }} "),
+    Ok(match protocol {
+        Some(protocol) => format!("{protocol} dport {{ {set} }} "),
         None => format!("meta l4proto {{ tcp, udp }} th dport {{ {set} }} "),
     })
 }
@@ -116,14 +118,14 @@ fn span(first: u16, last: u16) -> String {
     if first == last { first.to_string() } else { format!("{first}-{last}") }
 }
 
-/// Ranges that touch or overlap as one: nft refuses a set with overlapping ranges.
+/// Merges adjacent and overlapping ranges, because nft rejects a set with overlaps.
 fn merged(ports: &[PortRange]) -> Vec<(u16, u16)> {
     let mut ranges: Vec<_> = ports.iter().map(|range| (range.first, range.last)).collect();
     ranges.sort_unstable();
     let mut merged: Vec<(u16, u16)> = Vec::new();
     for (first, last) in ranges {
         match merged.last_mut() {
-            Some(before) if first <= before.1.saturating_add(1) => before.1 = before.1.max(last),
+            Some(previous) if first <= previous.1.saturating_add(1) => previous.1 = previous.1.max(last),
             _ => merged.push((first, last)),
         }
     }
@@ -131,6 +133,6 @@ fn merged(ports: &[PortRange]) -> Vec<(u16, u16)> {
 }
 
 fn comment(text: &str) -> String {
-    let harmless = |c: char| c.is_ascii_alphanumeric() || " -_.,:;/()+=@#".contains(c);
-    text.trim().chars().map(|c| if harmless(c) { c } else { '_' }).take(MAX_COMMENT).collect()
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || " -_.,:;/()+=@#".contains(c);
+    text.trim().chars().map(|c| if is_safe(c) { c } else { '_' }).take(MAX_COMMENT).collect()
 }

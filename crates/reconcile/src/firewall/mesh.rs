@@ -70,8 +70,8 @@ pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str,
     ]
 }
 
-/// Source addresses that a network's other hosts know by another one: aliased addresses, and those that a member has
-/// on its other networks, because it sends to remote subnets by its default route.
+/// Maps source addresses to the ones that other hosts of the network use: aliased addresses, and a member's addresses
+/// on its other networks, because it reaches remote subnets by its default route.
 fn translated_sources(mesh: &Mesh, replicas: &[&ReplicaSpec], zone: &Zone) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
     let mut sources = BTreeMap::new();
     for replica in replicas {

@@ -1,5 +1,4 @@
-//! The text of the table. nft reads it whole and puts it in place at once or not at all. It holds nothing that depends
-//! on the moment: the same networks and rules give the same text, so a hash says whether it is another.
+//! Renders the nftables table, which nft applies atomically. The output is deterministic, so a hash detects changes.
 
 use std::fmt;
 use std::fmt::Write as _;
@@ -12,30 +11,30 @@ use sha2::{Digest, Sha256};
 use super::block::Subnet;
 use super::ports::{self, PublishedPort};
 
-/// Family and name of the table: all that is ours in the kernel's rules.
+/// Family and name of the table that holds all of Muster's rules.
 pub const TABLE: &str = "inet muster";
 
-/// What every bridge of ours is called by.
+/// Name prefix of all managed bridges.
 pub const BRIDGE_PREFIX: &str = "mst";
 
-/// Refusal with an answer, so that a container knows at once instead of waiting (`type` is for nft before 1.0).
+/// Rejects with an ICMP error, so that a container fails fast. `type` is required by nft before 1.0.
 pub(super) const REJECT: &str = "reject with icmpx type admin-prohibited";
 
-/// What belongs to a connection that was accepted once.
+/// Accepts packets of established connections.
 const ESTABLISHED: &str = "ct state established,related accept";
 
-/// A network of ours, checked.
+/// A validated managed network.
 pub(super) struct Zone {
     pub(super) id: NetworkId,
     pub(super) bridge: String,
     pub(super) subnet: Subnet,
     pub(super) gateway: Ipv4Addr,
-    pub(super) world: bool,
-    pub(super) names: bool,
+    pub(super) allows_egress: bool,
+    pub(super) internal_dns: bool,
     pub(super) dns_port: u16,
 }
 
-/// The state's own rules, as lines.
+/// The state's explicit rules, rendered as lines.
 #[derive(Default)]
 pub(super) struct Chains {
     pub(super) net_out: Vec<String>,
@@ -46,13 +45,13 @@ pub(super) struct Chains {
     pub(super) services: Vec<(&'static str, Vec<String>)>,
 }
 
-/// A table for nft, to be printed and compared.
+/// A rendered nftables table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ruleset {
     text: String,
 }
 
-/// Whether a text can be the name of a bridge of ours, at most 15 bytes as the kernel wants it.
+/// Whether `name` is a valid managed bridge name, within the kernel's limit of 15 bytes.
 pub(super) fn is_bridge(name: &str) -> bool {
     name.strip_prefix(BRIDGE_PREFIX).is_some_and(|rest| {
         (1..=12).contains(&rest.len()) && rest.bytes().all(|byte| byte.is_ascii_alphanumeric())
@@ -83,9 +82,9 @@ impl Ruleset {
         chain(&mut text, "net_in", &chains.net_in);
         chain(&mut text, "host_in", &chains.host_in);
         for zone in zones {
-            chain(&mut text, &format!("from_{}", zone.bridge), &from(zone, range, has_mesh));
-            let mut to_host = host(zone);
-            if zone.world && !published.is_empty() {
+            chain(&mut text, &format!("from_{}", zone.bridge), &egress_rules(zone, range, has_mesh));
+            let mut to_host = host_rules(zone);
+            if zone.allows_egress && !published.is_empty() {
                 to_host.push("meta nfproto ipv4 jump published_in".to_owned());
             }
             chain(&mut text, &format!("host_{}", zone.bridge), &to_host);
@@ -94,12 +93,12 @@ impl Ruleset {
         Self { text }
     }
 
-    /// The table as it is written in a file of nft.
+    /// Returns the table in nft syntax.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// What to give to nft: one batch that replaces the table, whether there is one or not.
+    /// Returns an nft batch that replaces the table, whether or not it exists.
     pub fn batch(&self) -> String {
         format!("table {TABLE}\ndelete table {TABLE}\n{}", self.text)
     }
@@ -124,8 +123,8 @@ fn chain(text: &mut String, name: &str, lines: &[String]) {
     text.push_str("\t}\n");
 }
 
-/// The two places where packets come by: a step before the engine's own rules (priority 0), so that a refusal is ours
-/// and has an answer.
+/// Returns the `forward` and `input` base chains. They run just before the engine's rules (priority 0), so that Muster
+/// rejects a packet before the engine silently drops it.
 fn hooks(zones: &[Zone]) -> [(String, Vec<String>); 2] {
     let forward = [
         "type filter hook forward priority -5; policy accept;",
@@ -141,17 +140,17 @@ fn hooks(zones: &[Zone]) -> [(String, Vec<String>); 2] {
     ];
     let lines = |lines: [&str; 4]| lines.map(str::to_owned).to_vec();
     let mut forward = lines(forward);
-    // A network that was open a moment ago is closed for what it began then as well. What began outside of it and was
-    // let in by a rule goes on.
-    let closed: Vec<_> =
-        zones.iter().filter(|zone| !zone.world).map(|zone| format!("\"{}\"", zone.bridge)).collect();
-    if !closed.is_empty() {
-        forward.insert(1, format!("iifname {{ {} }} ct direction original jump leaving", closed.join(", ")));
+    // Denying egress also ends the outbound connections that a network already has. Inbound connections that a rule
+    // allowed continue.
+    let denied: Vec<_> =
+        zones.iter().filter(|zone| !zone.allows_egress).map(|zone| format!("\"{}\"", zone.bridge)).collect();
+    if !denied.is_empty() {
+        forward.insert(1, format!("iifname {{ {} }} ct direction original jump leaving", denied.join(", ")));
     }
     [("forward".to_owned(), forward), ("input".to_owned(), lines(input))]
 }
 
-/// To the chain of the bridge that the packet came in by, and refused when it is none that the table knows.
+/// Jumps to the chain of the input bridge, and rejects packets from unknown bridges.
 fn dispatch(zones: &[Zone], prefix: &str, has_mesh: bool) -> Vec<String> {
     let jumps: Vec<_> =
         zones.iter().map(|zone| format!("\"{0}\" : jump {prefix}_{0}", zone.bridge)).collect();
@@ -166,9 +165,9 @@ fn dispatch(zones: &[Zone], prefix: &str, has_mesh: bool) -> Vec<String> {
     lines
 }
 
-/// What a network's containers may reach. An address that is not theirs is dropped first: names are answered, and rules
-/// decided, by the address that asks.
-fn from(zone: &Zone, range: Subnet, has_mesh: bool) -> Vec<String> {
+/// Returns a network's egress rules. Spoofed source addresses are dropped first, because DNS answers and rules depend
+/// on the source address.
+fn egress_rules(zone: &Zone, range: Subnet, has_mesh: bool) -> Vec<String> {
     let mut lines = vec![
         format!("oifname \"{}\" accept", zone.bridge),
         format!("ip saddr != {} drop", zone.subnet),
@@ -180,22 +179,22 @@ fn from(zone: &Zone, range: Subnet, has_mesh: bool) -> Vec<String> {
         format!("oifname \"mst*\" {REJECT}"),
         format!("ip daddr {range} {REJECT}"),
     ]);
-    if zone.world {
+    if zone.allows_egress {
         lines.push(format!("ip saddr {} accept", zone.subnet));
     }
     lines
 }
 
-/// What a network's containers may ask of the host. Whatever acknowledges something is let through: the host may have
-/// begun that connection while there were no rules, and the kernel takes the container's next segment for the first
-/// of a connection to the host. It opens nothing: the host answers it with a reset if it has no such connection, and on
-/// that the kernel forgets it.
-fn host(zone: &Zone) -> Vec<String> {
+/// Returns the rules for traffic from a network to the host. Any TCP segment with ACK is accepted: the host may have
+/// opened the connection while no rules were installed, and conntrack then sees the container's next segment as a new
+/// inbound connection. This opens nothing: without such a connection the host sends a reset, and conntrack drops the
+/// entry.
+fn host_rules(zone: &Zone) -> Vec<String> {
     let mut lines =
         vec![format!("ip saddr != {} drop", zone.subnet), "tcp flags & ack == ack accept".to_owned()];
-    if zone.names {
-        let names = format!("meta l4proto {{ tcp, udp }} th dport {} accept", zone.dns_port);
-        lines.push(format!("ip saddr {} ip daddr {} {names}", zone.subnet, zone.gateway));
+    if zone.internal_dns {
+        let dns = format!("meta l4proto {{ tcp, udp }} th dport {} accept", zone.dns_port);
+        lines.push(format!("ip saddr {} ip daddr {} {dns}", zone.subnet, zone.gateway));
     }
     lines.push(format!("ip saddr {} icmp type echo-request accept", zone.subnet));
     lines.push("jump host_in".to_owned());

@@ -1,4 +1,4 @@
-//! NAT for what containers address on their own bridge: the gateway's DNS port and the stable addresses of services.
+//! NAT for addresses on a container's own bridge: the gateway's DNS port and stable service addresses.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use host_proto::desired::{DesiredState, ServiceAddress};
 use super::mesh::{hook, map, set};
 use super::ruleset::{REJECT, Zone};
 
-/// The stable addresses of a state, without those that a container has.
+/// Returns the state's service addresses, except those that a container uses.
 pub fn service_addresses(state: &DesiredState) -> impl Iterator<Item = &ServiceAddress> {
     let taken: std::collections::BTreeSet<_> =
         state.replicas.iter().flat_map(|it| &it.networks).map(|it| it.ip).collect();
@@ -19,39 +19,40 @@ pub(super) fn chains(state: &DesiredState, zones: &[Zone]) -> Vec<(&'static str,
     let (mut dnat, mut snat, mut all) = (Vec::new(), Vec::new(), Vec::new());
     for zone in zones {
         let (from, to) = (format!("iifname \"{}\"", zone.bridge), format!("oifname \"{}\"", zone.bridge));
-        if zone.names && zone.dns_port != 53 {
+        if zone.internal_dns && zone.dns_port != 53 {
             let (gateway, port) = (zone.gateway, zone.dns_port);
             dnat.extend(
                 ["udp", "tcp"]
                     .map(|it| format!("{from} ip daddr {gateway} {it} dport 53 dnat ip to {gateway}:{port}")),
             );
         }
-        let here: Vec<_> = service_addresses(state)
+        let local: Vec<_> = service_addresses(state)
             .filter(|it| it.network_id == zone.id && zone.subnet.contains(it.ip) && it.ip != zone.gateway)
             .collect();
-        if here.is_empty() {
+        if local.is_empty() {
             continue;
         }
-        for ServiceAddress { ip, backends, .. } in &here {
-            let turns = set(backends.iter().enumerate().map(|(turn, it)| format!("{turn} : {it}")));
+        for ServiceAddress { ip, backends, .. } in &local {
+            let backend_map = set(backends.iter().enumerate().map(|(index, it)| format!("{index} : {it}")));
             dnat.extend(match backends.as_slice() {
                 [] => None,
                 [one] => Some(format!("{from} ip daddr {ip} dnat ip to {one}")),
-                many => {
-                    Some(format!("{from} ip daddr {ip} dnat ip to numgen inc mod {} map {turns}", many.len()))
-                }
+                many => Some(format!(
+                    "{from} ip daddr {ip} dnat ip to numgen inc mod {} map {backend_map}",
+                    many.len()
+                )),
             });
         }
         // A reply within the bridge would bypass the host. The client appears under its own stable address, which is
         // also what its name resolves to, or else as the gateway.
-        let translated = format!("{to} ct original ip daddr {}", set(here.iter().map(|it| it.ip)));
+        let translated = format!("{to} ct original ip daddr {}", set(local.iter().map(|it| it.ip)));
         let sources: BTreeMap<_, _> =
-            here.iter().flat_map(|it| it.replicas.iter().map(|replica| (*replica, it.ip))).collect();
+            local.iter().flat_map(|it| it.replicas.iter().map(|replica| (*replica, it.ip))).collect();
         if !sources.is_empty() {
             snat.push(format!("{translated} snat ip to ip saddr map {}", map(&sources)));
         }
         snat.push(format!("{translated} snat ip to {}", zone.gateway));
-        all.extend(here.iter().map(|it| it.ip));
+        all.extend(local.iter().map(|it| it.ip));
     }
     let mut chains = Vec::new();
     if !dnat.is_empty() {

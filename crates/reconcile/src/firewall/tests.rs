@@ -1,9 +1,9 @@
-//! What the table says for which state, and what it leaves out.
+//! Tests of the rules generated for each state, and of what is omitted.
 
 use std::net::Ipv4Addr;
 
 use host_proto::desired::{
-    Action, Chain, DesiredState, Egress, FirewallRule, Network, PortRange, Protocol, Where,
+    Action, AddressMatch, Chain, DesiredState, Egress, FirewallRule, Network, PortRange, Protocol,
 };
 
 use super::*;
@@ -24,7 +24,13 @@ fn network(n: u8, egress: Egress) -> Network {
     }
 }
 
-fn rule(chain: Chain, action: Action, src: Where, dst: Where, ports: &[(u16, u16)]) -> FirewallRule {
+fn rule(
+    chain: Chain,
+    action: Action,
+    src: AddressMatch,
+    dst: AddressMatch,
+    ports: &[(u16, u16)],
+) -> FirewallRule {
     FirewallRule {
         id: "fwr_1".parse().unwrap(),
         chain,
@@ -52,9 +58,9 @@ fn lines_of(compiled: &Compiled, chain: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_host_without_networks_refuses_every_bridge_of_ours() {
+fn host_without_networks_rejects_all_managed_bridges() {
     assert_eq!(
-        closed(range()).to_string(),
+        deny_all(range()).to_string(),
         "table inet muster {
 \tchain forward {
 \t\ttype filter hook forward priority -5; policy accept;
@@ -87,11 +93,11 @@ fn a_host_without_networks_refuses_every_bridge_of_ours() {
 }
 "
     );
-    assert_eq!(compile(&state(vec![], vec![]), range()).ruleset, closed(range()));
+    assert_eq!(compile(&state(vec![], vec![]), range()).ruleset, deny_all(range()));
 }
 
 #[test]
-fn a_network_reaches_itself_and_what_its_egress_says() {
+fn network_reaches_itself_and_follows_its_egress_policy() {
     let compiled =
         compile(&state(vec![network(1, Egress::Allow), network(2, Egress::Deny)], vec![]), range());
     assert_eq!(compiled.refused, []);
@@ -130,7 +136,7 @@ fn a_network_reaches_itself_and_what_its_egress_says() {
 }
 
 #[test]
-fn what_a_network_began_while_it_was_open_ends_when_it_is_closed() {
+fn denying_egress_ends_established_outbound_connections() {
     let networks = vec![network(1, Egress::Allow), network(2, Egress::Deny), network(3, Egress::Deny)];
     let compiled = compile(&state(networks, vec![]), range());
     assert_eq!(
@@ -143,40 +149,40 @@ fn what_a_network_began_while_it_was_open_ends_when_it_is_closed() {
 }
 
 #[test]
-fn a_network_without_names_does_not_ask_the_host() {
-    let silent = Network { internal_dns: false, ..network(1, Egress::Allow) };
-    let compiled = compile(&state(vec![silent], vec![]), range());
+fn network_without_internal_dns_has_no_dns_rule() {
+    let no_dns = Network { internal_dns: false, ..network(1, Egress::Allow) };
+    let compiled = compile(&state(vec![no_dns], vec![]), range());
     assert!(!compiled.ruleset.text().contains("53"));
 }
 
 #[test]
-fn an_egress_that_is_not_known_is_denied() {
+fn unknown_egress_is_denied() {
     let of = |egress| compile(&state(vec![network(1, egress)], vec![]), range()).ruleset;
     assert_eq!(of(Egress::Unknown), of(Egress::Deny));
     assert_ne!(of(Egress::Allow).hash(), of(Egress::Deny).hash());
 }
 
 #[test]
-fn rules_of_the_state_stand_in_their_chains_in_order() {
-    let net = |n: u8| Where::Network(format!("net_{n}").parse().unwrap());
-    let cidr = |text: &str| Where::Cidr(text.to_owned());
+fn explicit_rules_keep_their_order_in_each_chain() {
+    let net = |n: u8| AddressMatch::Network(format!("net_{n}").parse().unwrap());
+    let cidr = |text: &str| AddressMatch::Cidr(text.to_owned());
     let firewall = vec![
         FirewallRule {
             proto: Some(Protocol::Tcp),
             comment: "printer \"x\"; flush ruleset\n} é".to_owned(),
             ..rule(Chain::NetOut, Action::Accept, net(1), cidr("192.168.1.9/32"), &[(9100, 9100)])
         },
-        rule(Chain::NetOut, Action::Reject, Where::Any, cidr("192.168.0.0/16"), &[]),
+        rule(Chain::NetOut, Action::Reject, AddressMatch::Any, cidr("192.168.0.0/16"), &[]),
         rule(
             Chain::NetIn,
             Action::Accept,
             cidr("fd00::/8"),
-            Where::Any,
+            AddressMatch::Any,
             &[(90, 95), (80, 80), (81, 92), (443, 443)],
         ),
         FirewallRule {
             proto: Some(Protocol::Udp),
-            ..rule(Chain::HostIn, Action::Unknown, Where::Any, net(1), &[])
+            ..rule(Chain::HostIn, Action::Unknown, AddressMatch::Any, net(1), &[])
         },
     ];
     let compiled = compile(&state(vec![network(1, Egress::Allow)], firewall), range());
@@ -200,7 +206,7 @@ fn rules_of_the_state_stand_in_their_chains_in_order() {
 }
 
 #[test]
-fn what_cannot_be_put_in_place_is_named_and_left_out() {
+fn invalid_networks_and_rules_are_reported_and_omitted() {
     let bad = [
         Network { bridge: "br-shop".to_owned(), ..network(1, Egress::Allow) },
         Network { bridge: "mst\" accept".to_owned(), ..network(2, Egress::Allow) },
@@ -210,12 +216,24 @@ fn what_cannot_be_put_in_place_is_named_and_left_out() {
         Network { id: "net_6".parse().unwrap(), ..network(5, Egress::Allow) },
     ];
     let firewall = vec![
-        rule(Chain::MeshIn, Action::Accept, Where::Any, Where::Any, &[]),
-        rule(Chain::Unknown, Action::Accept, Where::Any, Where::Any, &[]),
-        rule(Chain::NetIn, Action::Accept, Where::Cidr("1.2.3.4".into()), Where::Cidr("::1".into()), &[]),
-        rule(Chain::NetIn, Action::Accept, Where::Cidr("all".into()), Where::Any, &[]),
-        rule(Chain::NetIn, Action::Accept, Where::Network("net_1".parse().unwrap()), Where::Any, &[]),
-        rule(Chain::NetIn, Action::Accept, Where::Any, Where::Any, &[(9, 8)]),
+        rule(Chain::MeshIn, Action::Accept, AddressMatch::Any, AddressMatch::Any, &[]),
+        rule(Chain::Unknown, Action::Accept, AddressMatch::Any, AddressMatch::Any, &[]),
+        rule(
+            Chain::NetIn,
+            Action::Accept,
+            AddressMatch::Cidr("1.2.3.4".into()),
+            AddressMatch::Cidr("::1".into()),
+            &[],
+        ),
+        rule(Chain::NetIn, Action::Accept, AddressMatch::Cidr("all".into()), AddressMatch::Any, &[]),
+        rule(
+            Chain::NetIn,
+            Action::Accept,
+            AddressMatch::Network("net_1".parse().unwrap()),
+            AddressMatch::Any,
+            &[],
+        ),
+        rule(Chain::NetIn, Action::Accept, AddressMatch::Any, AddressMatch::Any, &[(9, 8)]),
     ];
     let compiled = compile(&state(bad.to_vec(), firewall), range());
     let ids: Vec<_> = compiled.refused.iter().map(|refused| refused.id.as_str()).collect();
@@ -229,7 +247,7 @@ fn what_cannot_be_put_in_place_is_named_and_left_out() {
 
 #[test]
 fn the_batch_replaces_the_table_whether_there_is_one_or_not() {
-    let ruleset = closed(range());
+    let ruleset = deny_all(range());
     let batch = ruleset.batch();
     assert!(batch.starts_with("table inet muster\ndelete table inet muster\ntable inet muster {\n"));
     assert!(!batch.contains("flush"));

@@ -1,8 +1,8 @@
-//! A plan in words: for `muster diff`, for logs, and for tests that compare whole plans.
+//! Formats a plan for `muster diff`, logs, and tests that compare whole plans.
 
 use std::fmt;
 
-use super::{Held, Plan, Step, Why};
+use super::{Held, HoldReason, Plan, Step};
 use crate::action::Action;
 use crate::item::Phase;
 
@@ -32,16 +32,16 @@ impl fmt::Display for Plan {
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let takes = self.actions.iter().any(Action::takes_away);
-        let gives = self.actions.iter().any(|action| !action.takes_away());
-        let sign = match (takes, gives) {
+        let removes = self.actions.iter().any(Action::is_destructive);
+        let adds = self.actions.iter().any(|action| !action.is_destructive());
+        let sign = match (removes, adds) {
             (true, true) => '~',
             (true, false) => '-',
             (false, _) => '+',
         };
         write!(f, "{sign} {}: ", self.title)?;
-        for (place, action) in self.actions.iter().enumerate() {
-            let comma = if place == 0 { "" } else { ", " };
+        for (index, action) in self.actions.iter().enumerate() {
+            let comma = if index == 0 { "" } else { ", " };
             write!(f, "{comma}{action}")?;
         }
         Ok(())
@@ -50,11 +50,11 @@ impl fmt::Display for Step {
 
 impl fmt::Display for Held {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "! {}: {}", self.title, self.why)
+        write!(f, "! {}: {}", self.title, self.reason)
     }
 }
 
-impl fmt::Display for Why {
+impl fmt::Display for HoldReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotFresh => {
@@ -63,7 +63,7 @@ impl fmt::Display for Why {
             Self::Adopt => f.write_str("not removed while the host is adopting"),
             Self::Budget => f.write_str("not removed: the desired state announced fewer removals"),
             Self::Fenced => f.write_str("not allowed to start on this host"),
-            Self::InUse { what, by, adopting } => {
+            Self::InUse { resource: what, by, adopting } => {
                 write!(f, "{what} is in use by {by}, which is unknown to this server")?;
                 match adopting {
                     true => f.write_str(
@@ -73,7 +73,7 @@ impl fmt::Display for Why {
                     false => f.write_str("; it must be removed first"),
                 }
             }
-            Self::Waits(names) => write!(f, "waiting for {}", names.join(", ")),
+            Self::WaitingFor(names) => write!(f, "waiting for {}", names.join(", ")),
             Self::Needs { title, reason } => write!(f, "needs {title}: {reason}"),
             Self::Retry { failures: 1, in_ms, error } => {
                 write!(f, "failed, retrying in {} s: {error}", in_ms.div_ceil(1000))

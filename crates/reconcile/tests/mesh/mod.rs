@@ -23,7 +23,7 @@ fn h38_endpoints_rotate_only_while_the_peer_is_silent() {
 }
 
 #[test]
-fn a_link_tells_an_outage_from_lost_large_packets() {
+fn link_distinguishes_an_outage_from_lost_large_packets() {
     use LinkState::{Connecting, Degraded, Down, Up};
     let (mut link, mut states) = (Link::default(), Vec::new());
     for second in 0..180 {

@@ -1,4 +1,4 @@
-//! A host that exists only in memory: it does what a plan says, fails when it is told to, and shows what is there.
+//! An in-memory host that executes plans, with fault injection.
 #![allow(dead_code, reason = "each test file uses its own part")]
 #![allow(clippy::unwrap_used, reason = "these are tests, though no function here is one")]
 
@@ -11,23 +11,23 @@ use host_proto::inventory::{Storage, StorageMount};
 use host_proto::report::HealthState;
 use host_proto::{DesiredState, Moment, Secret};
 use reconcile::{
-    Action, Actual, Allowed, Container, ContainerState, FileSeen, Item, Listed, Memory, Phase, Plan, Run,
-    Seen, Step, Trouble, TroubleKind, plan,
+    Action, Actual, Allowed, Container, ContainerState, EngineObjects, FileStatus, Item, Observed, Phase,
+    Plan, RetryState, Run, Step, StepError, StepErrorKind, plan,
 };
 use serde_json::json;
 
-/// A host and what is wanted of it.
+/// A simulated host and its desired state.
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) desired: DesiredState,
     pub(crate) actual: Actual,
-    pub(crate) memory: Memory,
+    pub(crate) retries: RetryState,
     pub(crate) fresh: bool,
-    /// Whom of it the control plane does not name.
+    /// Replicas that the control plane does not list.
     pub(crate) unclaimed: BTreeSet<ReplicaId>,
     pub(crate) now: Moment,
-    /// Every action that was done, in order.
-    pub(crate) done: Vec<Action>,
+    /// Every executed action, in order.
+    pub(crate) executed: Vec<Action>,
     next_id: u32,
 }
 
@@ -36,16 +36,16 @@ impl World {
         Self {
             desired,
             actual: Actual::empty(),
-            memory: Memory::new(1),
+            retries: RetryState::new(1),
             fresh: true,
             unclaimed: BTreeSet::new(),
             now: Moment(1_000_000),
-            done: Vec::new(),
+            executed: Vec::new(),
             next_id: 0,
         }
     }
 
-    /// A host on which everything that is wanted is there.
+    /// Returns a host that has converged to `desired`.
     pub(crate) fn settled(desired: DesiredState) -> Self {
         let mut world = Self::new(desired);
         world.settle();
@@ -54,49 +54,49 @@ impl World {
 
     pub(crate) fn plan(&self) -> Plan {
         let unclaimed = self.unclaimed.clone();
-        let allowed = Allowed { unclaimed, ..Allowed::of(&self.desired, self.fresh) };
-        plan(&self.desired, &self.actual, &allowed, &self.memory, self.now)
+        let allowed = Allowed { unclaimed, ..Allowed::for_state(&self.desired, self.fresh) };
+        plan(&self.desired, &self.actual, &allowed, &self.retries, self.now)
     }
 
-    /// Plans and carries out until nothing is to be done any more. Containers that were started become healthy.
+    /// Plans and executes until no steps are left.
     pub(crate) fn settle(&mut self) {
         for _ in 0..20 {
             let plan = self.plan();
             if plan.is_idle() {
                 return;
             }
-            self.carry_out(plan, &mut |_| None);
+            self.execute(plan, &mut |_| None);
         }
         panic!("does not settle: {}", self.plan());
     }
 
-    /// Carries out a plan; `fault` decides which actions fail.
-    pub(crate) fn carry_out(&mut self, plan: Plan, fault: &mut dyn FnMut(&Action) -> Option<TroubleKind>) {
+    /// Executes a plan. `fault` selects the actions that fail.
+    pub(crate) fn execute(&mut self, plan: Plan, fault: &mut dyn FnMut(&Action) -> Option<StepErrorKind>) {
         let mut run = Run::new(plan);
         for phase in Phase::ALL {
             while let Some(step) = run.next(phase, |_| true) {
-                self.memory.begin(&step.item);
+                self.retries.begin(&step.item);
                 let outcome = self.step(&step, fault);
                 run.end(&step.item, outcome.is_ok());
-                self.memory.end(self.now, &step.item, outcome);
+                self.retries.end(self.now, &step.item, outcome);
             }
-            assert!(run.is_over(phase));
+            assert!(run.is_finished(phase));
         }
         let plan = self.plan();
-        self.memory.keep(|item| plan.mentions(item));
+        self.retries.retain(|item| plan.mentions(item));
     }
 
     fn step(
         &mut self,
         step: &Step,
-        fault: &mut dyn FnMut(&Action) -> Option<TroubleKind>,
-    ) -> Result<(), Trouble> {
+        fault: &mut dyn FnMut(&Action) -> Option<StepErrorKind>,
+    ) -> Result<(), StepError> {
         for action in &step.actions {
             if let Some(kind) = fault(action) {
-                return Err(Trouble { text: format!("cannot {action}"), kind });
+                return Err(StepError { text: format!("cannot {action}"), kind });
             }
-            self.act(action).map_err(|text| Trouble { text, kind: TroubleKind::Retry })?;
-            self.done.push(action.clone());
+            self.apply_action(action).map_err(|text| StepError { text, kind: StepErrorKind::Retry })?;
+            self.executed.push(action.clone());
         }
         Ok(())
     }
@@ -107,34 +107,34 @@ impl World {
 
     pub(crate) fn containers(&mut self) -> &mut Vec<Container> {
         match &mut self.actual.containers {
-            Seen::Known(containers) => containers,
-            Seen::Unknown(why) => panic!("{why}"),
+            Observed::Known(containers) => containers,
+            Observed::Unknown(reason) => panic!("{reason}"),
         }
     }
 
-    pub(crate) fn networks(&mut self) -> &mut Listed {
+    pub(crate) fn networks(&mut self) -> &mut EngineObjects {
         match &mut self.actual.networks {
-            Seen::Known(listed) => listed,
-            Seen::Unknown(why) => panic!("{why}"),
+            Observed::Known(objects) => objects,
+            Observed::Unknown(reason) => panic!("{reason}"),
         }
     }
 
-    pub(crate) fn volumes(&mut self) -> &mut Listed {
+    pub(crate) fn volumes(&mut self) -> &mut EngineObjects {
         match &mut self.actual.volumes {
-            Seen::Known(listed) => listed,
-            Seen::Unknown(why) => panic!("{why}"),
+            Observed::Known(objects) => objects,
+            Observed::Unknown(reason) => panic!("{reason}"),
         }
     }
 
-    pub(crate) fn files(&mut self) -> &mut BTreeMap<host_proto::id::FileId, FileSeen> {
+    pub(crate) fn files(&mut self) -> &mut BTreeMap<host_proto::id::FileId, FileStatus> {
         match &mut self.actual.files {
-            Seen::Known(files) => files,
-            Seen::Unknown(why) => panic!("{why}"),
+            Observed::Known(files) => files,
+            Observed::Unknown(reason) => panic!("{reason}"),
         }
     }
 
     pub(crate) fn container(&mut self, replica: &str) -> &mut Container {
-        let found = self.containers().iter_mut().find(|one| one.replica_id.as_str() == replica);
+        let found = self.containers().iter_mut().find(|entry| entry.replica_id.as_str() == replica);
         found.unwrap_or_else(|| panic!("{replica} has no container"))
     }
 
@@ -143,25 +143,25 @@ impl World {
         &mut self.desired.replicas[number - 1]
     }
 
-    fn act(&mut self, action: &Action) -> Result<(), String> {
+    fn apply_action(&mut self, action: &Action) -> Result<(), String> {
         match action {
             Action::SyncUploads { .. } => panic!("these states have no uploads"),
-            Action::CreateNetwork { network, name } => make(self.networks(), network.as_str(), name),
-            Action::CreateVolume { volume, name } => make(self.volumes(), volume.as_str(), name),
+            Action::CreateNetwork { network, name } => create_object(self.networks(), network.as_str(), name),
+            Action::CreateVolume { volume, name } => create_object(self.volumes(), volume.as_str(), name),
             Action::RemoveNetwork { name } => {
-                if self.containers().iter().any(|one| one.networks.contains_key(name)) {
+                if self.containers().iter().any(|entry| entry.networks.contains_key(name)) {
                     return Err("network has active endpoints".to_owned());
                 }
-                take_away(self.networks(), name)
+                remove_object(self.networks(), name)
             }
             Action::DeleteVolume { name } => {
-                if self.containers().iter().any(|one| one.volumes.contains(name)) {
+                if self.containers().iter().any(|entry| entry.volumes.contains(name)) {
                     return Err("volume is in use".to_owned());
                 }
-                take_away(self.volumes(), name)
+                remove_object(self.volumes(), name)
             }
             Action::WriteFile { file } => {
-                self.files().insert(file.clone(), FileSeen::Right);
+                self.files().insert(file.clone(), FileStatus::UpToDate);
                 Ok(())
             }
             Action::RemoveFile { file } => {
@@ -174,17 +174,17 @@ impl World {
             Action::CreateContainer { replica, name } => self.create(replica.as_str(), name),
             Action::Connect { container, network, ip } => {
                 let ip = *ip;
-                self.at(container)?.networks.insert(network.clone(), Some(ip));
+                self.find_container(container)?.networks.insert(network.clone(), Some(ip));
                 Ok(())
             }
             Action::Start { container } => {
-                let one = self.at(container)?;
-                one.state = ContainerState::Running;
+                let entry = self.find_container(container)?;
+                entry.state = ContainerState::Running;
                 Ok(())
             }
             Action::Stop { container, .. } | Action::Kill { container } => {
-                let one = self.at(container)?;
-                one.state = ContainerState::Exited;
+                let entry = self.find_container(container)?;
+                entry.state = ContainerState::Exited;
                 Ok(())
             }
             Action::Suspend { container } => self.set_foreign(container, "no", Some(false)),
@@ -193,31 +193,32 @@ impl World {
                 self.set_foreign(container, restart, start.then_some(true))
             }
             Action::RemoveContainer { container, force } => {
-                let one = self.at(container)?;
-                if one.is_active() && !force {
+                let entry = self.find_container(container)?;
+                if entry.is_active() && !force {
                     return Err("cannot remove a running container".to_owned());
                 }
-                let id = one.id.clone();
-                self.containers().retain(|one| one.id != id);
+                let id = entry.id.clone();
+                self.containers().retain(|entry| entry.id != id);
                 Ok(())
             }
         }
     }
 
     fn set_foreign(&mut self, id: &str, restart: &str, running: Option<bool>) -> Result<(), String> {
-        let one = self.actual.foreign.iter_mut().find(|it| it.id == id).ok_or("no such container")?;
-        restart.clone_into(&mut one.compose.as_mut().unwrap().restart);
-        one.running = running.unwrap_or(one.running);
+        let entry = self.actual.foreign.iter_mut().find(|it| it.id == id).ok_or("no such container")?;
+        restart.clone_into(&mut entry.compose.as_mut().unwrap().restart);
+        entry.running = running.unwrap_or(entry.running);
         Ok(())
     }
 
-    fn at(&mut self, container: &str) -> Result<&mut Container, String> {
-        let found = self.containers().iter_mut().find(|one| one.id == container || one.name == container);
+    fn find_container(&mut self, container: &str) -> Result<&mut Container, String> {
+        let found =
+            self.containers().iter_mut().find(|entry| entry.id == container || entry.name == container);
         found.ok_or_else(|| format!("no such container: {container}"))
     }
 
     fn create(&mut self, replica: &str, name: &str) -> Result<(), String> {
-        if self.at(name).is_ok() {
+        if self.find_container(name).is_ok() {
             return Err(format!("the container name {name} is already in use"));
         }
         let spec = self.desired.replicas.iter().find(|spec| spec.replica_id.as_str() == replica);
@@ -230,9 +231,9 @@ impl World {
         let mut container = container(&spec, &format!("c{}", self.next_id));
         for at in &spec.networks {
             let network =
-                self.desired.networks.iter().find(|one| one.id == at.network_id).ok_or("no network")?;
+                self.desired.networks.iter().find(|entry| entry.id == at.network_id).ok_or("no network")?;
             let name = network.name.clone();
-            if !self.networks().ours.values().any(|one| *one == name) {
+            if !self.networks().managed.values().any(|entry| *entry == name) {
                 return Err(format!("network {name} not found"));
             }
             container.networks.insert(name, Some(at.ip));
@@ -256,22 +257,22 @@ impl World {
     }
 }
 
-fn make(listed: &mut Listed, id: &str, name: &str) -> Result<(), String> {
-    if listed.foreign.contains(name) || listed.ours.values().any(|one| one == name) {
+fn create_object(objects: &mut EngineObjects, id: &str, name: &str) -> Result<(), String> {
+    if objects.foreign.contains(name) || objects.managed.values().any(|entry| entry == name) {
         return Err(format!("{name} already exists"));
     }
-    listed.ours.insert(id.to_owned(), name.to_owned());
+    objects.managed.insert(id.to_owned(), name.to_owned());
     Ok(())
 }
 
-fn take_away(listed: &mut Listed, name: &str) -> Result<(), String> {
-    assert!(!listed.foreign.contains(name), "{name} is not ours");
-    let before = listed.ours.len();
-    listed.ours.retain(|_, one| one != name);
-    if listed.ours.len() < before { Ok(()) } else { Err(format!("{name} not found")) }
+fn remove_object(objects: &mut EngineObjects, name: &str) -> Result<(), String> {
+    assert!(!objects.foreign.contains(name), "{name} is not ours");
+    let before = objects.managed.len();
+    objects.managed.retain(|_, entry| entry != name);
+    if objects.managed.len() < before { Ok(()) } else { Err(format!("{name} not found")) }
 }
 
-/// The container of a replica, made and not started.
+/// Returns a replica's container in the `Created` state.
 pub(crate) fn container(spec: &ReplicaSpec, id: &str) -> Container {
     Container {
         id: id.to_owned(),
@@ -326,7 +327,7 @@ pub(crate) fn file(number: u32) -> File {
     file
 }
 
-/// A state with so many replicas of one service, in one network.
+/// Returns a state with `replicas` replicas of one service in one network.
 pub(crate) fn state(replicas: u32) -> DesiredState {
     let mut state = DesiredState::empty("epoch", 1);
     state.networks.push(network(1));
@@ -340,10 +341,10 @@ pub(crate) fn running(state: &DesiredState) -> BTreeSet<Item> {
     wanted.map(|spec| Item::Replica(spec.replica_id.clone())).collect()
 }
 
-/// Compares a plan with its text; the text's indentation is that of the test.
+/// Asserts that the printed plan equals `expected`, ignoring indentation.
 pub(crate) fn check(world: &World, expected: &str) {
-    let shown = world.plan().to_string();
-    let shown: Vec<&str> = shown.lines().map(str::trim).collect();
+    let rendered = world.plan().to_string();
+    let rendered: Vec<&str> = rendered.lines().map(str::trim).collect();
     let expected: Vec<&str> = expected.trim().lines().map(str::trim).collect();
-    assert_eq!(shown, expected, "\n{}", world.plan());
+    assert_eq!(rendered, expected, "\n{}", world.plan());
 }

@@ -1,36 +1,35 @@
-//! Matches a project's files with the containers that Docker Compose runs on a host: which volumes and directories the
-//! project takes over, and which containers stop.
+//! Matches a project's Compose files against the containers that Docker Compose runs on a host, to decide which volumes
+//! and directories are adopted and which containers stop.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use host_proto::desired::{Original, Takeover, is_sha256};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
-use model::hosting::{Adoption, ProjectWorld};
+use model::hosting::{Adoption, ProjectSnapshot};
 use model::service::{ImageRef, Mount, MountSource, Restart, ServiceSpec, VolumeOrigin, VolumeSpec, bind};
 
 use crate::desired::engine_volume_name;
 use crate::world::HostView;
 
-/// What to adopt.
+/// An adoption request.
 #[derive(Debug, Clone)]
 pub struct Request<'a> {
     /// Unique for this attempt.
     pub id: String,
-    /// The host.
     pub view: &'a HostView,
     /// The project's name under Docker Compose.
     pub compose_project: &'a str,
     /// The project directory on the host, if its containers do not record it.
     pub directory: Option<&'a str>,
-    /// The services of the files, by name.
+    /// The services in the Compose files, by name.
     pub services: BTreeMap<&'a str, &'a ServiceSpec>,
 }
 
-/// What an adoption takes over.
+/// The result of planning an adoption.
 #[derive(Debug, Clone)]
 pub struct Adopted {
-    /// The record that the project keeps.
+    /// The adoption record stored with the project.
     pub adoption: Adoption,
     /// Existing Docker volumes that become the project's.
     pub volumes: Vec<VolumeSpec>,
@@ -38,8 +37,8 @@ pub struct Adopted {
     pub destructive: Vec<String>,
 }
 
-/// Plans an adoption, or says why it is refused.
-pub fn plan(world: &ProjectWorld, request: &Request<'_>) -> Result<Adopted, String> {
+/// Plans an adoption, or returns the reason for refusing it.
+pub fn plan(world: &ProjectSnapshot, request: &Request<'_>) -> Result<Adopted, String> {
     let inventory = inventory(world, request.view)?;
     let (host, name) = (&request.view.host, request.compose_project);
     let containers: Vec<_> = inventory.of_project(name).collect();
@@ -64,17 +63,17 @@ pub fn plan(world: &ProjectWorld, request: &Request<'_>) -> Result<Adopted, Stri
         let Some(spec) = request.services.get(compose.service.as_str()) else { continue };
         adopted.destructive.extend(differences(spec, container, compose));
         for old in &container.mounts {
-            adopted.take_mount(spec, (container, compose), old)?;
+            adopted.adopt_mount(spec, (container, compose), old)?;
         }
     }
-    request.services.values().for_each(|spec| adopted.take_unmounted_volumes(spec, inventory));
+    request.services.values().for_each(|spec| adopted.adopt_unmounted_volumes(spec, inventory));
     if containers.is_empty() && adopted.volumes.is_empty() && request.directory.is_none() {
         return Err(format!(
             "{0} has no Docker Compose project {name}; see muster hosts show {0}, or pass --directory if it has no containers",
             host.name
         ));
     }
-    request.services.values().try_for_each(|spec| adopted.take_unmounted_paths(spec))?;
+    request.services.values().try_for_each(|spec| adopted.adopt_unmounted_paths(spec))?;
     let absent = request.services.keys().filter(|name| containers.iter().all(|(_, it)| it.service != **name));
     adopted.destructive.extend(
         absent.map(|it| format!("{it} has no container, so any anonymous volume of it starts empty")),
@@ -83,10 +82,10 @@ pub fn plan(world: &ProjectWorld, request: &Request<'_>) -> Result<Adopted, Stri
     Ok(adopted)
 }
 
-fn inventory<'a>(world: &ProjectWorld, view: &'a HostView) -> Result<&'a Inventory, String> {
+fn inventory<'a>(world: &ProjectSnapshot, view: &'a HostView) -> Result<&'a Inventory, String> {
     let (host, project) = (&view.host.name, &world.project.name);
-    if let Some(why) = view.presence.blindness(host, view.engine_down) {
-        return Err(why);
+    if let Some(reason) = view.presence.unknown_reason(host, view.engine_down) {
+        return Err(reason);
     }
     if super::pending(world).is_some() {
         return Err(format!(
@@ -154,7 +153,8 @@ fn original(
     })
 }
 
-/// A container that the files do not replace, or replace with another image, hints at missing flags or variables.
+/// Warns about a container that the files do not replace, or replace with another image, which suggests missing flags
+/// or variables.
 fn differences(spec: &ServiceSpec, container: &ForeignContainer, compose: &ComposeService) -> Option<String> {
     let (name, service, image) = (&container.name, &compose.service, &spec.container.image);
     if compose.number > spec.scale.count() {
@@ -171,24 +171,25 @@ fn differences(spec: &ServiceSpec, container: &ForeignContainer, compose: &Compo
         .then(|| format!("{name} runs {}, but the files say {}", old.short(), image.short()))
 }
 
-/// The loader has refused dependency cycles.
+/// Returns a service's depth in the dependency graph. The loader has already rejected cycles.
 fn stage<'a>(
     services: &BTreeMap<&str, &'a ServiceSpec>,
     name: &'a str,
-    known: &mut BTreeMap<&'a str, u32>,
+    cache: &mut BTreeMap<&'a str, u32>,
 ) -> u32 {
-    if let Some(stage) = known.get(name) {
+    if let Some(stage) = cache.get(name) {
         return *stage;
     }
     let dependencies = services.get(name).into_iter().flat_map(|it| &it.depends_on);
-    let depth = dependencies.map(|it| stage(services, &it.service, known) + 1).max().unwrap_or(0);
-    known.insert(name, depth);
+    let depth = dependencies.map(|it| stage(services, &it.service, cache) + 1).max().unwrap_or(0);
+    cache.insert(name, depth);
     depth
 }
 
 impl Adopted {
-    /// What a container really mounts decides, whatever Compose's naming rules were when it was created.
-    fn take_mount(
+    /// Adopts one mount. The container's actual mounts are authoritative, regardless of Compose's naming rules when it
+    /// was created.
+    fn adopt_mount(
         &mut self,
         spec: &ServiceSpec,
         (container, compose): (&ForeignContainer, &ComposeService),
@@ -196,7 +197,8 @@ impl Adopted {
     ) -> Result<(), String> {
         let new = spec.container.mounts.iter().find(|it| Path::new(&it.target) == Path::new(&old.target));
         let subpath = new.and_then(Mount::bind_subpath);
-        // Of the two entries of a volume that binds a host path, a relative bind takes the path and a volume the name.
+        // A volume that binds a host path has two entries: a relative bind mount uses the path, and a volume mount uses
+        // the name.
         let listed_twice = container.mounts.iter().filter(|it| it.target == old.target).count() > 1;
         let wants_name =
             subpath.is_none() && new.is_some_and(|it| matches!(it.source, MountSource::Volume { .. }));
@@ -209,13 +211,13 @@ impl Adopted {
                     == old.storage.path
             }
             (Some(MountSource::Volume { volume, .. }), Some(name), None) => {
-                spec.shared.volume(volume).is_some_and(|declared| self.take_volume(declared, name))
+                spec.shared.volume(volume).is_some_and(|declared| self.adopt_volume(declared, name))
             }
             (Some(MountSource::HostPath { path, .. }), _, _) => Storage::host_path(path) == old.storage,
             (None, Some(name), _) if is_sha256(name) => {
                 self.volumes.push(VolumeSpec {
                     name: format!("{}-{}:{}", compose.service, compose.number, old.target),
-                    // Like every adopted volume, it is not ours to delete.
+                    // Like every adopted volume, Muster must not delete it.
                     engine_name: Some((VolumeOrigin::Named, name.clone())),
                     ..VolumeSpec::default()
                 });
@@ -236,18 +238,18 @@ impl Adopted {
         Ok(())
     }
 
-    /// Whether the declared volume can be this Docker volume.
-    fn take_volume(&mut self, declared: &VolumeSpec, name: &str) -> bool {
+    /// Maps the declared volume to this Docker volume. Returns `false` if it is already mapped to another.
+    fn adopt_volume(&mut self, declared: &VolumeSpec, name: &str) -> bool {
         if self.volumes.iter().all(|it| it.name != declared.name) {
             let engine_name = declared.engine_name.clone().or(Some((VolumeOrigin::Named, name.to_owned())));
             self.volumes.push(VolumeSpec { engine_name, ..declared.clone() });
         }
-        self.volumes
-            .iter()
-            .any(|it| it.name == declared.name && it.engine_name.as_ref().is_some_and(|(_, its)| its == name))
+        self.volumes.iter().any(|it| {
+            it.name == declared.name && it.engine_name.as_ref().is_some_and(|(_, existing)| existing == name)
+        })
     }
 
-    fn take_unmounted_paths(&mut self, spec: &ServiceSpec) -> Result<(), String> {
+    fn adopt_unmounted_paths(&mut self, spec: &ServiceSpec) -> Result<(), String> {
         for subpath in spec.container.mounts.iter().filter_map(Mount::bind_subpath) {
             let path = self.adoption.host_path(subpath).or_else(|| self.adoption.in_directory(subpath)).ok_or_else(|| {
                 format!("no container shows where {} is; pass the project's absolute path on the host with --directory", bind::relative_path(subpath))
@@ -257,23 +259,24 @@ impl Adopted {
         Ok(())
     }
 
-    /// What no container mounts, as after `docker compose down`, is found by Compose's naming rules.
-    fn take_unmounted_volumes(&mut self, spec: &ServiceSpec, inventory: &Inventory) {
+    /// Finds volumes that no container mounts, as after `docker compose down`, by Compose's naming rules.
+    fn adopt_unmounted_volumes(&mut self, spec: &ServiceSpec, inventory: &Inventory) {
         for declared in spec.shared.volumes.iter().filter(|it| !bind::is_bind_volume(&it.name)) {
             let default = || format!("{}_{}", self.adoption.compose_project, declared.name);
             let name = declared.engine_name.clone().map_or_else(default, |(_, name)| name);
             if inventory.volumes.contains(&name) {
-                self.take_volume(declared, &name);
+                self.adopt_volume(declared, &name);
             }
         }
     }
 
-    /// A project that was removed keeps its volumes. One with other data under the same key must not be replaced.
-    fn skip_known(&mut self, world: &ProjectWorld) -> Result<(), String> {
+    /// Skips volumes that the project already has, because a removed project keeps its volumes. Fails if one has
+    /// different data under the same key.
+    fn skip_known(&mut self, world: &ProjectSnapshot) -> Result<(), String> {
         for place in &world.volumes {
             let Some(at) = self.volumes.iter().position(|it| it.name == place.spec.name) else { continue };
             let name = self.volumes.remove(at).engine_name.map(|(_, name)| name);
-            if place.doomed
+            if place.pending_deletion
                 || place.host_id != self.adoption.host_id
                 || name != Some(engine_volume_name(world, place))
             {

@@ -4,17 +4,17 @@
 use host_proto::canary::{Comparison, Sample, bucket};
 use model::service::canary::CanarySpec;
 
-/// The width of the intervals in standard deviations, and the fewest bad requests, for a rollback. They are high because
-/// the test is repeated every second.
-const CERTAIN: (f64, u64) = (3.0, 5);
-/// The same for withholding a pass until there are more requests.
-const SUSPECT: (f64, u64) = (1.0, 3);
+/// Threshold for a rollback: the interval width in standard deviations, and the minimum number of bad requests. Both
+/// are high because the test is repeated every second.
+const ROLLBACK_THRESHOLD: (f64, u64) = (3.0, 5);
+/// Threshold for withholding a pass until there are more requests.
+const SUSPECT_THRESHOLD: (f64, u64) = (1.0, 3);
 /// A smaller rise in latency is ignored: a replica on another host can account for it.
 const MIN_LATENCY_RISE_US: u64 = 50_000;
 /// The share of requests that may exceed a limit on the 95th percentile.
 const TAIL: f64 = 0.05;
 
-/// What the requests say about a new release.
+/// The result of comparing a new release with the old one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Finding {
     /// It is within the limits.
@@ -27,23 +27,25 @@ pub enum Finding {
     Worse(String),
 }
 
-/// Errors count at once. Latency counts only after the soak, because a new replica starts with cold caches.
+/// Compares the releases. Errors count immediately; latency counts only after the soak, because a new replica starts
+/// with cold caches.
 pub fn compare(spec: &CanarySpec, Comparison { baseline, canary }: &Comparison, soaked: bool) -> Finding {
-    let exceeds = |bad: &dyn Fn(&Sample) -> u64, tolerance: f64, (z, least): (f64, u64)| {
+    let exceeds = |bad: &dyn Fn(&Sample) -> u64, tolerance: f64, (z, min_bad): (f64, u64)| {
         let bound = |sample: &Sample, z| wilson(bad(sample), sample.requests(), z);
-        bad(canary) >= least && bound(canary, -z) > bound(baseline, z) + tolerance
+        bad(canary) >= min_bad && bound(canary, -z) > bound(baseline, z) + tolerance
     };
-    let usual = baseline.p95_us();
-    let limit = usual + (usual * u64::from(spec.max_latency_increase) / 10_000).max(MIN_LATENCY_RISE_US);
+    let baseline_p95 = baseline.p95_us();
+    let limit = baseline_p95
+        + (baseline_p95 * u64::from(spec.max_latency_increase) / 10_000).max(MIN_LATENCY_RISE_US);
     let fails = |level| exceeds(&|it| it.errors, f64::from(spec.max_error_increase) / 10_000.0, level);
     let is_slow = |level| exceeds(&|it| it.count_from(bucket(limit) + 1), TAIL, level);
-    if fails(CERTAIN) {
+    if fails(ROLLBACK_THRESHOLD) {
         let [new, old] = [canary, baseline].map(|it| format!("{} of {}", it.errors, it.requests()));
         Finding::Worse(format!("{new} requests failed, against {old} for the old release"))
-    } else if soaked && is_slow(CERTAIN) {
+    } else if soaked && is_slow(ROLLBACK_THRESHOLD) {
         let [new, old] = [canary, baseline].map(|it| it.p95_us().div_ceil(1000));
         Finding::Worse(format!("p95 latency is {new} ms, against {old} ms for the old release"))
-    } else if fails(SUSPECT) || is_slow(SUSPECT) {
+    } else if fails(SUSPECT_THRESHOLD) || is_slow(SUSPECT_THRESHOLD) {
         Finding::Suspect
     } else if canary.requests().min(baseline.requests()) < spec.min_requests {
         Finding::Inconclusive

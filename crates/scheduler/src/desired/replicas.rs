@@ -1,22 +1,22 @@
-//! A replica as its host gets it.
+//! Builds the replica specs that are sent to hosts.
 
 use std::collections::BTreeMap;
 
 use host_proto::desired as wire;
 use host_proto::id::{FileId, VolumeId};
 use host_proto::secret::Secret;
-use model::hosting::{FileKind, Host, JobContainer, Phase, ProjectWorld, Release, Replica, Service};
+use model::hosting::{FileKind, Host, JobContainer, Phase, ProjectSnapshot, Release, Replica, Service};
 use model::service::{Check, FileAccess, HostAddress, MountSource, Order, Pull, Restart, Scale, ServiceSpec};
 
 use crate::hash::spec_hash;
 
-/// A replica, and the files that it sees.
-pub(super) struct Built {
+/// A replica spec and the files that it mounts.
+pub(super) struct BuiltReplica {
     pub(super) spec: wire::ReplicaSpec,
     pub(super) files: Vec<FileUse>,
 }
 
-/// A file with the owner and permissions that a mount asks for: another file on the host for each combination.
+/// A file with the owner and permissions of one mount. Each combination is a separate file on the host.
 pub(super) struct FileUse {
     pub(super) id: FileId,
     pub(super) file: FileId,
@@ -24,12 +24,12 @@ pub(super) struct FileUse {
 }
 
 pub(super) fn replica(
-    project: &ProjectWorld,
+    project: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     replica: &Replica,
     host: &Host,
-) -> Built {
+) -> BuiltReplica {
     let ServiceSpec { container, scale, update, .. } = &release.spec;
     let networks: Vec<wire::Attachment> = replica
         .addresses
@@ -98,7 +98,7 @@ pub(super) fn replica(
     for name in container.engine.joined_services() {
         join(project, host, name, &mut spec);
     }
-    Built { spec, files }
+    BuiltReplica { spec, files }
 }
 
 fn desired_run(release: &Release, replica: &Replica) -> wire::DesiredRun {
@@ -110,17 +110,20 @@ fn desired_run(release: &Release, replica: &Replica) -> wire::DesiredRun {
     }
 }
 
-/// The container of a job run. It has a service id of its own, so that hosts never take it for a replica, and none of
-/// the labels by which proxies find replicas.
-pub(super) fn job(project: &ProjectWorld, job: &JobContainer, host: &Host) -> Option<Built> {
+/// Builds the container spec of a job run. It has its own service ID, so that hosts never mistake it for a replica, and
+/// none of the labels that proxies use to find replicas.
+pub(super) fn job(project: &ProjectSnapshot, job: &JobContainer, host: &Host) -> Option<BuiltReplica> {
     let service = project.service_of(&job.replica)?;
     let mut built = replica(project, service, project.release_of(&job.replica)?, &job.replica, host);
     let spec = &mut built.spec;
     spec.service_id = format!("{}-jobs", service.id).parse().ok()?;
-    spec.name = format!("{}-{}-job-{}", spec.project, spec.service, super::tail(job.task_id.as_str()));
+    spec.name = format!("{}-{}-job-{}", spec.project, spec.service, super::id_suffix(job.task_id.as_str()));
     spec.command = job.command.clone().or(spec.command.take());
-    (spec.desired, spec.kind) = (wire::DesiredRun::Job, wire::Kind::Service);
-    (spec.restart, spec.wait_for_server) = (restart(Restart::Never), false);
+    spec.desired = wire::DesiredRun::Job;
+    spec.kind = wire::Kind::Service;
+    spec.restart = restart(Restart::Never);
+    spec.wait_for_server = false;
+
     spec.health = wire::Health { check: wire::HealthCheck::Disabled, ..wire::Health::default() };
     spec.labels.clear();
     spec.inherited_volumes.clear();
@@ -130,15 +133,15 @@ pub(super) fn job(project: &ProjectWorld, job: &JobContainer, host: &Host) -> Op
     Some(built)
 }
 
-/// Joins the namespaces of the newest replica of a service. Its id is part of the hash, so the container is recreated
-/// whenever that replica is replaced, and rests until the replacement runs.
-fn join(project: &ProjectWorld, host: &Host, service: &str, spec: &mut wire::ReplicaSpec) {
+/// Joins the namespaces of a service's newest replica. That replica's ID is part of the hash, so the container is
+/// recreated whenever it is replaced, and stays stopped until the replacement runs.
+fn join(project: &ProjectSnapshot, host: &Host, service: &str, spec: &mut wire::ReplicaSpec) {
     let target = follow(Some(project), host, service, spec);
     spec.joins.extend(target.map(|it| (service.to_owned(), it.id.clone())));
 }
 
-/// The same for `container:PROJECT/SERVICE`, which the host gets as the name of that container.
-pub(super) fn join_other_projects(projects: &[ProjectWorld], host: &Host, spec: &mut wire::ReplicaSpec) {
+/// Like `join`, for `container:PROJECT/SERVICE`, which is sent to the host as that container's name.
+pub(super) fn join_other_projects(projects: &[ProjectSnapshot], host: &Host, spec: &mut wire::ReplicaSpec) {
     let job_hash = (spec.desired == wire::DesiredRun::Job).then(|| spec.spec_hash.clone());
     for field in wire::NAMESPACE_MODES {
         let mode = spec.engine.host_config.get(field).and_then(|it| it.as_str()).map(str::to_owned);
@@ -155,21 +158,22 @@ pub(super) fn join_other_projects(projects: &[ProjectWorld], host: &Host, spec: 
         }
     }
     if let Some(hash) = job_hash {
-        (spec.desired, spec.spec_hash) = (wire::DesiredRun::Job, hash);
+        spec.desired = wire::DesiredRun::Job;
+        spec.spec_hash = hash;
     }
 }
 
 /// Ties a container to the replica that owns its namespace, and returns that replica.
 fn follow<'a>(
-    project: Option<&'a ProjectWorld>,
+    project: Option<&'a ProjectSnapshot>,
     host: &Host,
     service: &str,
     spec: &mut wire::ReplicaSpec,
 ) -> Option<&'a Replica> {
     let replicas =
         project.and_then(|it| Some(it.replicas_of(&it.service(service)?.id))).into_iter().flatten();
-    let here = replicas.filter(|it| it.host_id == host.id && it.phase != Phase::Removing);
-    let target = here.max_by_key(|it| {
+    let local = replicas.filter(|it| it.host_id == host.id && it.phase != Phase::Removing);
+    let target = local.max_by_key(|it| {
         (
             it.phase != Phase::Preparing,
             std::cmp::Reverse(it.number),
@@ -177,11 +181,11 @@ fn follow<'a>(
             it.created_at,
         )
     });
-    let Some(target) = target.filter(|it| it.is_made()) else {
+    let Some(target) = target.filter(|it| it.has_container()) else {
         spec.desired = wire::DesiredRun::Absent;
         return None;
     };
-    if target.is_coming() && target.report.as_ref().is_none_or(|it| it.started_at.is_none()) {
+    if target.is_pending() && target.report.as_ref().is_none_or(|it| it.started_at.is_none()) {
         spec.desired = wire::DesiredRun::Stopped;
     }
     spec.spec_hash = spec_hash(&format!("{}\0{}", spec.spec_hash, target.id), []);
@@ -201,7 +205,7 @@ fn engine(spec: &ServiceSpec) -> wire::EngineOverrides {
 /// The labels by which proxies, log collectors and applications find a service's containers. Docker Compose acts only on
 /// containers with `config-hash` or `oneoff`, and adoption looks for the latter, so both are left out. They are no part of
 /// `spec_hash`: an existing container gets them when it is next replaced.
-fn compose_labels(project: &ProjectWorld, service: &Service, replica: &Replica) -> [(String, String); 3] {
+fn compose_labels(project: &ProjectSnapshot, service: &Service, replica: &Replica) -> [(String, String); 3] {
     [
         ("project", project.project.name.clone()),
         ("service", service.name.clone()),
@@ -210,8 +214,8 @@ fn compose_labels(project: &ProjectWorld, service: &Service, replica: &Replica) 
     .map(|(name, value)| (format!("com.docker.compose.{name}"), value))
 }
 
-/// Traefik's label names a network as Compose would. It gets the name that the network has at the engine.
-fn labels(project: &ProjectWorld, spec: &ServiceSpec, host: &Host) -> BTreeMap<String, String> {
+/// Returns the container's labels, translating the Compose network name in Traefik's label to the engine's name.
+fn labels(project: &ProjectSnapshot, spec: &ServiceSpec, host: &Host) -> BTreeMap<String, String> {
     let mut labels = spec.container.labels.clone();
     if let Some(name) = labels.get_mut("traefik.docker.network")
         && let Some(place) = project
@@ -254,10 +258,10 @@ fn mount_options(
     }
 }
 
-/// A mount whose source is nowhere names one that the state does not list, and its host refuses to make the replica:
-/// without the mount it would keep its data where it is lost.
+/// Converts a mount source. A missing source becomes an ID that the state does not list, so the host refuses to create
+/// the replica. Without the mount, it would write its data where it would be lost.
 fn source(
-    project: &ProjectWorld,
+    project: &ProjectSnapshot,
     release: &Release,
     source: &MountSource,
     host: &Host,
@@ -265,11 +269,12 @@ fn source(
 ) -> wire::MountSource {
     match source {
         MountSource::Volume { volume, .. } => {
-            let here = |it: &&model::hosting::VolumePlace| it.spec.name == *volume && it.host_id == host.id;
-            // One that goes with all that is in it is nobody's any more while there is another.
-            let place = project.volumes.iter().filter(here).min_by_key(|it| it.doomed);
-            let nowhere = || VolumeId::generate(0, [0; 10]);
-            wire::MountSource::Volume { volume_id: place.map_or_else(nowhere, |it| it.id.clone()) }
+            let local =
+                |it: &&model::hosting::VolumePlacement| it.spec.name == *volume && it.host_id == host.id;
+            // Prefer a volume that is not marked for deletion.
+            let place = project.volumes.iter().filter(local).min_by_key(|it| it.pending_deletion);
+            let missing_volume = || VolumeId::generate(0, [0; 10]);
+            wire::MountSource::Volume { volume_id: place.map_or_else(missing_volume, |it| it.id.clone()) }
         }
         MountSource::HostPath { path, .. } => wire::MountSource::HostPath { path: path.clone() },
         MountSource::Tmpfs { size_bytes, .. } => wire::MountSource::Tmpfs { size_bytes: *size_bytes },
@@ -297,7 +302,7 @@ fn file(
     wire::MountSource::File { file_id: id }
 }
 
-fn extra_hosts(release: &Release, replica: &Replica, project: &ProjectWorld) -> Vec<String> {
+fn extra_hosts(release: &Release, replica: &Replica, project: &ProjectSnapshot) -> Vec<String> {
     let first = replica.addresses.first();
     let place = first.and_then(|it| project.networks.iter().find(|place| place.id == it.network_id));
     let hosts = release.spec.container.extra_hosts.iter().map(|host| {
@@ -313,17 +318,17 @@ fn extra_hosts(release: &Release, replica: &Replica, project: &ProjectWorld) -> 
 }
 
 fn resources(spec: &ServiceSpec) -> wire::Resources {
-    let its = &spec.container.resources;
+    let settings = &spec.container.resources;
     let limit = |(name, limit): (&String, &model::service::Ulimit)| {
         (name.clone(), wire::Ulimit { soft: limit.soft, hard: limit.hard })
     };
     wire::Resources {
-        cpu_millis: its.cpu_millis,
-        memory_bytes: its.memory_bytes,
-        memory_swap_bytes: its.memory_swap_bytes,
+        cpu_millis: settings.cpu_millis,
+        memory_bytes: settings.memory_bytes,
+        memory_swap_bytes: settings.memory_swap_bytes,
         memory_reserved_bytes: spec.placement.reserve.memory_bytes,
-        pids: its.pids.map(u64::from),
-        shm_bytes: its.shm_bytes,
+        pids: settings.pids.map(u64::from),
+        shm_bytes: settings.shm_bytes,
         ulimits: spec.container.ulimits.iter().map(limit).collect::<BTreeMap<_, _>>(),
     }
 }
@@ -346,7 +351,7 @@ fn health(spec: &ServiceSpec) -> wire::Health {
     wire::Health {
         check: match &health.check {
             Check::None => wire::HealthCheck::Disabled,
-            // Engines want to be told that it is a program and no line for a shell.
+            // `CMD` tells the engine to run the command directly, without a shell.
             Check::Exec { command } => wire::HealthCheck::Exec {
                 command: std::iter::once("CMD".to_owned()).chain(command.iter().cloned()).collect(),
             },
@@ -376,21 +381,21 @@ fn health(spec: &ServiceSpec) -> wire::Health {
 }
 
 fn logging(spec: &ServiceSpec) -> wire::Logging {
-    let usual = wire::Logging::default();
-    let its = &spec.container.logging;
+    let defaults = wire::Logging::default();
+    let settings = &spec.container.logging;
     wire::Logging {
-        max_size_bytes: its.max_size_bytes.unwrap_or(usual.max_size_bytes),
-        max_files: its.max_files.unwrap_or(usual.max_files),
+        max_size_bytes: settings.max_size_bytes.unwrap_or(defaults.max_size_bytes),
+        max_files: settings.max_files.unwrap_or(defaults.max_files),
     }
 }
 
 fn security(spec: &ServiceSpec) -> wire::Security {
-    let its = &spec.container.security;
+    let settings = &spec.container.security;
     wire::Security {
-        cap_add: its.cap_add.iter().cloned().collect(),
-        cap_drop: its.cap_drop.iter().cloned().collect(),
-        read_only_root: its.read_only_root,
-        no_new_privileges: its.no_new_privileges,
-        sysctls: its.sysctls.clone(),
+        cap_add: settings.cap_add.iter().cloned().collect(),
+        cap_drop: settings.cap_drop.iter().cloned().collect(),
+        read_only_root: settings.read_only_root,
+        no_new_privileges: settings.no_new_privileges,
+        sysctls: settings.sysctls.clone(),
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use host_proto::desired::{DesiredState, Egress};
 use host_proto::id::NetworkId;
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 
 /// Replaces joined networks by the ones they join.
-pub(super) fn merge(projects: &[ProjectWorld], state: &mut DesiredState) {
+pub(super) fn merge(projects: &[ProjectSnapshot], state: &mut DesiredState) {
     let places = projects.iter().flat_map(|it| &it.networks).filter(|it| it.spec.joined.is_some());
     let joined: BTreeMap<&NetworkId, &NetworkId> = places.map(|it| (&it.id, it.engine_id())).collect();
     if joined.is_empty() {
@@ -21,7 +21,7 @@ pub(super) fn merge(projects: &[ProjectWorld], state: &mut DesiredState) {
             id.clone_from(shared);
         }
     }
-    // A network is internal if any project says so.
+    // A network is internal if any project declares it internal.
     state.networks.sort_by_key(|it| (it.id.clone(), it.egress == Egress::Allow, it.project_id.clone()));
     state.networks.dedup_by(|a, b| a.id == b.id);
 }

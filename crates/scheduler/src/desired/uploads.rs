@@ -1,7 +1,7 @@
-//! Where the content of relative bind mounts lies on a host.
+//! Locates the content of relative bind mounts on a host.
 
 use host_proto::desired::Upload;
-use model::hosting::{Phase, ProjectWorld, VolumePlace};
+use model::hosting::{Phase, ProjectSnapshot, VolumePlacement};
 use model::service::{ContainerSpec, Mount, MountSource, bind};
 
 /// The subpath of a mount. A read-only upload is named by its content, so each release sees its own files.
@@ -17,13 +17,13 @@ pub(super) fn subpath(container: &ContainerSpec, mount: &Mount) -> Option<String
 
 /// The relative bind mounts in a volume. The newest replica decides the content of a writable path, so removing the
 /// replica of a failed update restores the previous files.
-pub(super) fn of(project: &ProjectWorld, place: &VolumePlace) -> Vec<Upload> {
-    let here = project.containers().filter(|it| it.host_id == place.host_id);
-    let mut here: Vec<_> =
-        here.filter(|it| it.phase != Phase::Removing || place.spec.name == bind::UPLOAD_VOLUME).collect();
-    here.sort_by_key(|it| (it.created_at, &it.id));
+pub(super) fn volume_uploads(project: &ProjectSnapshot, place: &VolumePlacement) -> Vec<Upload> {
+    let local = project.containers().filter(|it| it.host_id == place.host_id);
+    let mut local: Vec<_> =
+        local.filter(|it| it.phase != Phase::Removing || place.spec.name == bind::UPLOAD_VOLUME).collect();
+    local.sort_by_key(|it| (it.created_at, &it.id));
     let mut uploads: Vec<Upload> = Vec::new();
-    for container in here.into_iter().filter_map(|it| project.release_of(it)).map(|it| &it.spec.container) {
+    for container in local.into_iter().filter_map(|it| project.release_of(it)).map(|it| &it.spec.container) {
         for mount in container.mounts.iter().filter(|it| is_in(it, &place.spec.name)) {
             let Some((source, path)) = mount.bind_subpath().zip(subpath(container, mount)) else { continue };
             let earlier = uploads.iter().position(|it| it.path == path).map(|at| uploads.remove(at));

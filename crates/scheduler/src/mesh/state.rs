@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use host_proto::desired::{DesiredState, Peer};
 use host_proto::id::{HostId, NetworkId};
 use host_proto::mesh::Mesh;
-use model::hosting::{Address, Phase, ProjectWorld, Replica, Segment};
+use model::hosting::{Address, Phase, ProjectSnapshot, Replica, Segment};
 
 use super::{Member, Topology};
 use crate::desired::names;
@@ -21,13 +21,13 @@ impl Topology {
         &self,
         state: &mut DesiredState,
         host: &HostId,
-        projects: &[&ProjectWorld],
+        projects: &[&ProjectSnapshot],
         is_reachable: impl Fn(&HostId) -> bool,
     ) {
         let Some(member) = self.members.get(host).filter(|_| self.members.len() > 1) else { return };
         let bridges: BTreeSet<&NetworkId> = state.networks.iter().map(|it| &it.id).collect();
         let local: Vec<&Segment> =
-            self.routes().map(|(it, _)| it).filter(|it| bridges.contains(it.place.engine_id())).collect();
+            self.routes().map(|(it, _)| it).filter(|it| bridges.contains(it.network.engine_id())).collect();
         let others = self.members.iter().filter(|(id, _)| *id != host);
         state.peers = self.peers(host, member);
         state.mesh = Some(Mesh {
@@ -45,11 +45,11 @@ impl Topology {
                     return Some((address.ip, place.engine_id().clone()));
                 }
                 let name = &self.segments.get(&place.id)?.name;
-                let here = local
+                let local_segment = local
                     .iter()
                     .filter(|it| it.name == *name)
-                    .max_by_key(|it| it.place.project_id == place.project_id)?;
-                Some((self.mesh_ip(address)?, here.place.engine_id().clone()))
+                    .max_by_key(|it| it.network.project_id == place.project_id)?;
+                Some((self.mesh_ip(address)?, local_segment.network.engine_id().clone()))
             };
             let is_visible = |it: &&Replica| {
                 it.phase != Phase::Removing
@@ -57,15 +57,15 @@ impl Topology {
             };
             let replicas: Vec<&Replica> = project.replicas.iter().filter(is_visible).collect();
             names::add_with(project, &replicas, answer, &mut state.dns.records);
-            let reach = |address: &Address| Some(answer(address)?.0);
-            crate::stable::add(project, host, &replicas, reach, &mut state.dns.service_addresses);
+            let resolve = |address: &Address| Some(answer(address)?.0);
+            crate::stable::add(project, host, &replicas, resolve, &mut state.dns.service_addresses);
         }
     }
 
     fn peers(&self, host: &HostId, from: &Member) -> Vec<Peer> {
         let mut subnets: BTreeMap<&HostId, BTreeSet<String>> = BTreeMap::new();
         for (segment, subnet) in self.routes() {
-            subnets.entry(&segment.place.host_id).or_default().insert(subnet.to_string());
+            subnets.entry(&segment.network.host_id).or_default().insert(subnet.to_string());
         }
         let peers = self.members.iter().filter(|(id, _)| *id != host).map(|(id, member)| Peer {
             host_id: id.clone(),
@@ -83,15 +83,15 @@ impl Topology {
 
     fn remote_subnets(&self, host: &HostId, local: &[&Segment]) -> BTreeMap<NetworkId, Vec<String>> {
         let mut remote: BTreeMap<&NetworkId, BTreeSet<String>> = BTreeMap::new();
-        for (segment, subnet) in self.routes().filter(|(it, _)| it.place.host_id != *host) {
-            for here in local.iter().filter(|it| it.name == segment.name) {
-                remote.entry(here.place.engine_id()).or_default().insert(subnet.to_string());
+        for (segment, subnet) in self.routes().filter(|(it, _)| it.network.host_id != *host) {
+            for local_segment in local.iter().filter(|it| it.name == segment.name) {
+                remote.entry(local_segment.network.engine_id()).or_default().insert(subnet.to_string());
             }
         }
         remote.into_iter().map(|(id, subnets)| (id.clone(), subnets.into_iter().collect())).collect()
     }
 
-    fn aliases(&self, host: &HostId, projects: &[&ProjectWorld]) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
+    fn aliases(&self, host: &HostId, projects: &[&ProjectSnapshot]) -> BTreeMap<Ipv4Addr, Ipv4Addr> {
         let replicas = projects.iter().flat_map(|it| it.containers()).filter(|it| it.host_id == *host);
         let pairs = replicas.flat_map(|it| &it.addresses).filter_map(|it| Some((it.ip, self.mesh_ip(it)?)));
         pairs.filter(|(local, alias)| local != alias).collect()

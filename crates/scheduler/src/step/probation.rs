@@ -3,12 +3,12 @@
 
 use host_proto::id::ServiceId;
 use model::UnixMillis;
-use model::hosting::{DeploymentState, Phase, ProjectWorld, Replica};
+use model::hosting::{DeploymentState, Phase, ProjectSnapshot, Replica};
 
 use crate::judge::{PROBATION_MS, Verdict, judge_with_uptime};
 
 /// `Ready` unless the running deployment updates this service and no new replica has passed yet.
-pub(super) fn verdict(world: &ProjectWorld, service: &ServiceId, now: UnixMillis) -> Verdict {
+pub(super) fn verdict(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Verdict {
     let pending = || {
         let deployment = world.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
         let item = deployment.items.iter().find(|it| it.service_id == *service)?;
@@ -18,10 +18,13 @@ pub(super) fn verdict(world: &ProjectWorld, service: &ServiceId, now: UnixMillis
         }
         let is_new =
             |it: &&Replica| it.release_id == to.id && matches!(it.phase, Phase::Starting | Phase::Serving);
-        let started = world.replicas_of(service).filter(is_new).filter(|it| it.is_made() && !it.is_checked());
+        let started = world
+            .replicas_of(service)
+            .filter(is_new)
+            .filter(|it| it.has_container() && !it.has_health_check());
         started.map(|it| judge_with_uptime(it, to, PROBATION_MS, now)).min_by_key(|verdict| match verdict {
             Verdict::Ready => (0, now),
-            Verdict::NotYet { look_at } => (1, *look_at),
+            Verdict::Pending { recheck_at: look_at } => (1, *look_at),
             Verdict::Failed(_) => (2, now),
         })
     };
@@ -29,9 +32,9 @@ pub(super) fn verdict(world: &ProjectWorld, service: &ServiceId, now: UnixMillis
 }
 
 /// The end of the probation, if it is under way.
-pub(super) fn until(world: &ProjectWorld, service: &ServiceId, now: UnixMillis) -> Option<UnixMillis> {
+pub(super) fn until(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<UnixMillis> {
     match verdict(world, service, now) {
-        Verdict::NotYet { look_at } => Some(look_at),
+        Verdict::Pending { recheck_at: look_at } => Some(look_at),
         Verdict::Ready | Verdict::Failed(_) => None,
     }
 }

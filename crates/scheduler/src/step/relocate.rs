@@ -3,12 +3,12 @@
 use model::hosting::{Host, Phase, Replica};
 use model::service::Order;
 
-use super::{Look, Step};
+use super::{ServiceContext, Step};
 use crate::mobility::{Pin, pin};
 use crate::world::{HostView, Presence};
 
-impl Look<'_> {
-    /// The service's replicas, without those that failover has given up on.
+impl ServiceContext<'_> {
+    /// The service's replicas, excluding those abandoned by failover.
     pub(super) fn replicas(&self) -> impl Iterator<Item = &Replica> {
         self.world.replicas_of(&self.service.id).filter(|it| !self.is_abandoned(it))
     }
@@ -58,13 +58,13 @@ impl Look<'_> {
 
     /// Whether another copy is kept instead, as when a host returned or a drain was cancelled.
     pub(super) fn is_surplus(&self, replica: &Replica) -> bool {
-        let is_copy = |it: &&Replica| it.number == replica.number && it.stays() && self.is_current(it);
+        let is_copy = |it: &&Replica| it.number == replica.number && it.is_active() && self.is_current(it);
         let copies: Vec<_> = self.replicas().filter(is_copy).collect();
         self.survivor(&copies).is_some_and(|kept| kept.id != replica.id)
     }
 
-    /// Of the copies with one number, the one to keep: healthy, then longest running (OFF-3). `None` while none serves,
-    /// or while the only hope is a copy that is still starting.
+    /// Chooses which of the copies with one number to keep: healthy first, then longest running (OFF-3). Returns `None`
+    /// while none serves, or while the only promising copy is still starting.
     pub(super) fn survivor<'r>(&self, copies: &[&'r Replica]) -> Option<&'r Replica> {
         let is_healthy = |it: &Replica| it.is_ready() && self.is_online(it);
         let started = |it: &'r Replica| it.report.as_ref().and_then(|report| report.started_at.as_deref());

@@ -4,25 +4,25 @@
 use std::time::Duration;
 
 use model::UnixMillis;
-use model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectWorld, Replica};
+use model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Phase, ProjectSnapshot, Replica};
 
 use super::{Change, Step, settle};
 use crate::adoption::{self, Progress};
-use crate::judge::{PATIENCE_MS, deadline_ms};
+use crate::judge::{MIN_DEADLINE_MS, deadline_ms};
 use crate::world::{HostView, Presence};
 
 impl Step {
     /// Rolls back a deployment that has made no progress within a service's deadline, and ends such a rollback. It does
     /// nothing while there are changes to make or a timer is pending.
-    pub fn end_if_stalled(&mut self, world: &ProjectWorld, hosts: &[HostView], now: UnixMillis) {
+    pub fn end_if_stalled(&mut self, world: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) {
         let Some(deployment) = &world.deployment else { return };
         let is_running = deployment.state == DeploymentState::Running;
         // The Compose containers have a deadline of their own, and must be restored before a rollback ends.
-        let adopts = adoption::pending(world).is_some()
+        let is_adopting = adoption::pending(world).is_some()
             && (!is_running || adoption::stopped(world, hosts, now) == Progress::Waiting);
-        let reconnects =
+        let is_reconnecting =
             hosts.iter().any(|it| it.presence == Presence::Awaited && world.hosts().contains(&it.host.id));
-        if !self.changes.is_empty() || self.look_at.is_some() || adopts || reconnects {
+        if !self.changes.is_empty() || self.requeue_at.is_some() || is_adopting || is_reconnecting {
             return;
         }
         let progress =
@@ -30,29 +30,30 @@ impl Step {
         let overdue = deployment.items.iter().find_map(|item: &DeploymentItem| {
             let target = if is_running { item.to.as_ref() } else { item.from.as_ref() };
             let limit = Duration::from_millis(
-                target.and_then(|id| world.releases.get(id)).map_or(PATIENCE_MS, deadline_ms),
+                target.and_then(|id| world.releases.get(id)).map_or(MIN_DEADLINE_MS, deadline_ms),
             );
-            (now >= progress.after(limit) && !settle::is_there(world, hosts, item, target))
+            (now >= progress.after(limit) && !settle::is_converged(world, hosts, item, target))
                 .then_some((item, limit))
         });
         let Some((item, limit)) = overdue else { return };
-        let what = self.waits.get(&item.service_id).map_or("its old replicas to be removed", String::as_str);
-        let (name, why) =
-            (&item.service_name, format!("timed out after {} s waiting for {what}", limit.as_secs()));
+        let description =
+            self.waits.get(&item.service_id).map_or("its old replicas to be removed", String::as_str);
+        let (name, message) =
+            (&item.service_name, format!("timed out after {} s waiting for {description}", limit.as_secs()));
         let (state, reason) = if is_running {
-            let outcome = ItemOutcome::Failed(why.clone());
+            let outcome = ItemOutcome::Failed(message.clone());
             self.changes.push(Change::Item { service_id: item.service_id.clone(), outcome });
-            (DeploymentState::RollingBack, format!("{name}: {why}"))
+            (DeploymentState::RollingBack, format!("{name}: {message}"))
         } else {
             let cause = deployment.reason.as_deref().unwrap_or_default();
-            (DeploymentState::RolledBack, format!("{cause}; {name} was not fully rolled back: {why}"))
+            (DeploymentState::RolledBack, format!("{cause}; {name} was not fully rolled back: {message}"))
         };
         self.changes.push(Change::Deployment { state, reason: Some(reason) });
     }
 }
 
 /// A replica that is being removed may take its grace period.
-fn last_progress(world: &ProjectWorld, replica: &Replica) -> UnixMillis {
+fn last_progress(world: &ProjectSnapshot, replica: &Replica) -> UnixMillis {
     let release = world.release_of(replica).filter(|_| replica.phase == Phase::Removing);
     replica.phase_since.after(Duration::from_millis(release.map_or(0, |it| it.spec.container.stop.grace_ms)))
 }

@@ -1,16 +1,16 @@
-//! What a deployment would do to data, for its plan: volumes that start empty, data that is left behind, and other
+//! Reviews a deployment's effects on data, for its plan: volumes that start empty, data that is left behind, and other
 //! containers that write to the same volumes.
 
 use std::collections::BTreeSet;
 
 use host_proto::inventory::{Storage, same_image};
-use model::hosting::{Adoption, ProjectWorld, Release, Service, VolumePlace};
+use model::hosting::{Adoption, ProjectSnapshot, Release, Service, VolumePlacement};
 use model::service::{Mount, MountSource, Scale, VolumeOrigin, bind};
 
-use super::{Written, existing, holders, writes, written, written_on};
+use super::{WritableMount, existing, holders, writes, written, written_on};
 use crate::anonymous;
 use crate::desired::engine_volume_name;
-use crate::left::{self, Left};
+use crate::left::{self, Leftover};
 use crate::place::matches_placement;
 use crate::world::HostView;
 
@@ -28,39 +28,39 @@ pub struct Proposed<'a> {
 /// Lines for the plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// What leaves a service without data that its user may expect.
+    /// Changes that leave a service without data that the user may expect.
     pub destructive: Vec<String>,
-    /// What is allowed but worth knowing.
+    /// Changes that are allowed but noteworthy.
     pub warnings: Vec<String>,
-    /// Why the deployment must not start.
+    /// Reasons why the deployment must not start.
     pub refusals: Vec<String>,
 }
 
 struct Review<'a> {
-    world: &'a ProjectWorld,
+    world: &'a ProjectSnapshot,
     proposed: &'a [Proposed<'a>],
     hosts: &'a [HostView],
-    neighbours: &'a [ProjectWorld],
+    neighbours: &'a [ProjectSnapshot],
     findings: Findings,
 }
 
 /// Reviews a deployment. `neighbours` are the projects on the hosts that it starts containers on.
 pub fn review(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     proposed: &[Proposed<'_>],
     hosts: &[HostView],
-    neighbours: &[ProjectWorld],
+    neighbours: &[ProjectSnapshot],
 ) -> Findings {
     let mut review = Review { world, proposed, hosts, neighbours, findings: Findings::default() };
     review.compose_projects();
-    for one in proposed {
-        review.anonymous_volumes(one);
-        let Some(release) = one.release else { continue };
-        review.empty_volumes(one, release);
-        review.concurrent_replicas(one.service, release);
-        for view in &one.hosts {
-            review.moved_paths(one.service, release, view);
-            review.other_writers(one.service, release, view);
+    for change in proposed {
+        review.anonymous_volumes(change);
+        let Some(release) = change.release else { continue };
+        review.empty_volumes(change, release);
+        review.concurrent_replicas(change.service, release);
+        for view in &change.hosts {
+            review.moved_paths(change.service, release, view);
+            review.other_writers(change.service, release, view);
         }
     }
     review.findings.destructive.dedup();
@@ -68,7 +68,7 @@ pub fn review(
     review.findings
 }
 
-/// How a Compose file names the source of a mount.
+/// Returns the source of a mount as a Compose file names it.
 fn source(mount: &Mount) -> String {
     match (&mount.source, mount.bind_subpath()) {
         (_, Some(subpath)) => bind::relative_path(subpath),
@@ -84,23 +84,25 @@ impl<'a> Review<'a> {
         self.world.releases.get(service.current.as_ref()?)
     }
 
-    /// What a service writes today and none will afterwards.
+    /// Returns the mounts that a service currently writes and that no service will write afterwards.
     fn abandoned(&self, service: &Service) -> Vec<String> {
         let next = |other: &Service| match self.proposed.iter().find(|it| it.service.id == other.id) {
             Some(proposed) => proposed.release,
             None => self.current(other),
         };
         let services = || self.world.services.iter().chain(self.proposed.iter().map(|it| it.service));
-        let now = self.current(service).map(|it| written(self.world, it, None)).unwrap_or_default();
-        let unused =
-            now.iter().filter(|it| !services().any(|other| writes(self.world, next(other), &it.storage)));
+        let current_mounts =
+            self.current(service).map(|it| written(self.world, it, None)).unwrap_or_default();
+        let unused = current_mounts
+            .iter()
+            .filter(|it| !services().any(|other| writes(self.world, next(other), &it.storage)));
         unused.map(|it| format!("`{}`", source(it.mount))).collect()
     }
 
-    fn empty_volumes(&mut self, one: &Proposed<'_>, release: &Release) {
-        let name = &one.service.name;
-        let mut kept = self.abandoned(one.service);
-        if one.service.current.is_none() {
+    fn empty_volumes(&mut self, change: &Proposed<'_>, release: &Release) {
+        let name = &change.service.name;
+        let mut kept = self.abandoned(change.service);
+        if change.service.current.is_none() {
             let removed = self.proposed.iter().filter(|it| it.release.is_none());
             kept.extend(removed.flat_map(|it| self.abandoned(it.service)));
         }
@@ -108,11 +110,12 @@ impl<'a> Review<'a> {
         let is_kept =
             if kept.is_empty() { String::new() } else { format!("; {} {verb} kept", kept.join(", ")) };
         let mut lines = Vec::new();
-        for Written { mount, storage, .. } in &written(self.world, release, None) {
-            let Some(why) = one.hosts.iter().find_map(|view| self.starts_empty(name, release, mount, view))
+        for WritableMount { mount, storage, .. } in &written(self.world, release, None) {
+            let Some(detail) =
+                change.hosts.iter().find_map(|view| self.starts_empty(name, release, mount, view))
             else {
                 let before =
-                    self.current(one.service).into_iter().flat_map(|it| written(self.world, it, None));
+                    self.current(change.service).into_iter().flat_map(|it| written(self.world, it, None));
                 let mut before =
                     before.filter(|it| it.mount.target == mount.target && it.storage != *storage);
                 lines.extend(before.next().map(|it| {
@@ -126,7 +129,8 @@ impl<'a> Review<'a> {
                 continue;
             };
             let noun = if mount.bind_subpath().is_some() { "directory" } else { "volume" };
-            lines.push(format!("{name} (`{}`) starts on a new, empty {noun}{is_kept}{why}", source(mount)));
+            lines
+                .push(format!("{name} (`{}`) starts on a new, empty {noun}{is_kept}{detail}", source(mount)));
         }
         if lines.is_empty() && !kept.is_empty() {
             lines.push(format!("{name} does not use {}, which {verb} kept", kept.join(", ")));
@@ -135,7 +139,7 @@ impl<'a> Review<'a> {
         self.findings.destructive.append(&mut lines);
     }
 
-    /// If a mount starts empty: what data of that name exists elsewhere, and why it is not used.
+    /// If a mount starts empty, describes any data of that name that exists elsewhere and why it is not used.
     fn starts_empty(
         &mut self,
         service: &str,
@@ -145,7 +149,7 @@ impl<'a> Review<'a> {
     ) -> Option<String> {
         let MountSource::Volume { volume, .. } = &mount.source else { return None };
         let (world, spec) = (self.world, release.spec.shared.volume(volume)?);
-        let mut places = world.volumes.iter().filter(|it| it.spec.name == *volume && !it.doomed);
+        let mut places = world.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
         if places.clone().any(|it| self.is_deleted(it, view)) {
             return Some(format!("; its volume no longer exists on {}", view.host.name));
         }
@@ -156,13 +160,14 @@ impl<'a> Review<'a> {
         if let Some(path) = mount.bind_subpath() {
             let uploaded = release.spec.container.uploads.get(path).is_some_and(|it| it.files > 0);
             let used = places.any(|it| {
-                it.spec.claims.is_empty() || it.spec.claims.iter().any(|(_, its)| bind::overlaps(its, path))
+                it.spec.claims.is_empty()
+                    || it.spec.claims.iter().any(|(_, other)| bind::overlaps(other, path))
             });
-            let restored = matches!(left::left(world, volume, self.hosts), Left::There(..));
+            let restored = matches!(left::find_leftover(world, volume, self.hosts), Leftover::Found(..));
             return (!uploaded && !used && !restored).then(String::new);
         }
-        if !left::made_by(world, release).any(|it| it == volume)
-            || !matches!(left::left(world, volume, self.hosts), Left::Nothing)
+        if !left::new_volumes(world, release).any(|it| it == volume)
+            || !matches!(left::find_leftover(world, volume, self.hosts), Leftover::Absent)
         {
             return None;
         }
@@ -173,7 +178,7 @@ impl<'a> Review<'a> {
                 .hosts
                 .iter()
                 .find(|it| it.inventory.as_ref().is_some_and(|it| it.volumes.contains(&name)));
-            let is_twin = |it: &VolumePlace| {
+            let is_twin = |it: &VolumePlacement| {
                 it.spec.name == *volume && it.spec.claims.iter().any(|(by, _)| by == service)
             };
             let twin = self
@@ -192,7 +197,7 @@ impl<'a> Review<'a> {
         }
         let excluded = holders(world, release, volume, self.hosts).first().map(|it| &it.host.name);
         let unknown = || self.hosts.iter().find(|it| it.inventory.is_none()).map(|it| &it.host.name);
-        let why = match (excluded, unknown()) {
+        let detail = match (excluded, unknown()) {
             (Some(host), _) => {
                 format!("; {name} on {host} is not used, because the placement excludes that host")
             }
@@ -201,11 +206,11 @@ impl<'a> Review<'a> {
             }
             (None, None) => String::new(),
         };
-        (*origin != VolumeOrigin::External).then_some(why)
+        (*origin != VolumeOrigin::External).then_some(detail)
     }
 
-    /// Whether somebody removed an unused volume from the host, as `docker volume prune` does.
-    fn is_deleted(&self, place: &VolumePlace, view: &HostView) -> bool {
+    /// Whether an unused volume was removed from the host, as by `docker volume prune`.
+    fn is_deleted(&self, place: &VolumePlacement, view: &HostView) -> bool {
         let (world, name) = (self.world, engine_volume_name(self.world, place));
         let mut releases = world.containers().filter_map(|it| world.release_of(it));
         place.host_id == view.host.id
@@ -216,17 +221,17 @@ impl<'a> Review<'a> {
     /// A host path does not follow its service to another host.
     fn moved_paths(&mut self, service: &Service, release: &Release, view: &HostView) {
         let world = self.world;
-        for Written { storage, .. } in
+        for WritableMount { storage, .. } in
             written(world, release, None).iter().filter(|it| it.storage.volume.is_none())
         {
             let users = world.replicas.iter().filter(|it| writes(world, world.release_of(it), storage));
             let hosts: BTreeSet<_> = users.map(|it| &it.host_id).collect();
             let before = self.hosts.iter().find(|it| hosts.contains(&it.host.id));
             if let Some(before) = before.filter(|_| !hosts.contains(&view.host.id)) {
-                let (name, here, there) = (&service.name, &view.host.name, &before.host.name);
-                self.findings
-                    .destructive
-                    .push(format!("{name} starts on {here}, without the data in {storage} on {there}"));
+                let (name, new_host, old_host) = (&service.name, &view.host.name, &before.host.name);
+                self.findings.destructive.push(format!(
+                    "{name} starts on {new_host}, without the data in {storage} on {old_host}"
+                ));
             } else if hosts.is_empty() && self.could_be_elsewhere(release, storage, view) {
                 self.findings.destructive.push(format!(
                     "{} uses {storage} on {}, which may be empty; if the data is on another host, set x-muster.placement.host",
@@ -236,7 +241,7 @@ impl<'a> Review<'a> {
         }
     }
 
-    /// Hosts do not report their directories, so nothing says which of several has a host path's data.
+    /// Hosts do not report their directories, so it is unknown which of several has a host path's data.
     fn could_be_elsewhere(&self, release: &Release, storage: &Storage, view: &HostView) -> bool {
         let adopted =
             self.world.adoption.as_ref().is_some_and(|it| it.pending.is_some() || it.contains(&storage.path));
@@ -245,29 +250,29 @@ impl<'a> Review<'a> {
     }
 
     /// Anonymous volumes belong to a service name and a mount point, so changing either leaves them behind.
-    fn anonymous_volumes(&mut self, one: &Proposed<'_>) {
+    fn anonymous_volumes(&mut self, change: &Proposed<'_>) {
         let declared = |release: Option<&Release>| -> BTreeSet<String> {
             let targets = release.and_then(|it| it.spec.container.engine.config.get("Volumes")?.as_object());
             targets.into_iter().flat_map(|it| it.keys().cloned()).collect()
         };
         let (name, before, after) =
-            (&one.service.name, declared(self.current(one.service)), declared(one.release));
-        let recorded = anonymous::targets(self.world, one.service);
+            (&change.service.name, declared(self.current(change.service)), declared(change.release));
+        let recorded = anonymous::targets(self.world, change.service);
         let renamed = self.proposed.iter().any(|it| it.release.is_some() && it.service.current.is_none());
-        let is_left = |target: &&&str| match one.release {
+        let is_orphaned = |target: &&&str| match change.release {
             None => renamed,
             Some(release) => {
                 let covered =
                     |it: &Release| it.spec.container.mounts.iter().any(|mount| mount.target == **target);
-                let newly_covered = covered(release) && !self.current(one.service).is_some_and(covered);
+                let newly_covered = covered(release) && !self.current(change.service).is_some_and(covered);
                 newly_covered || (before.contains(**target) && !after.contains(**target))
             }
         };
-        let left = recorded.iter().filter(is_left);
-        let mut lines: Vec<String> = left
+        let orphaned = recorded.iter().filter(is_orphaned);
+        let mut lines: Vec<String> = orphaned
             .map(|it| format!("the anonymous volume of {name} at {it} is kept, but no longer used"))
             .collect();
-        let new = after.iter().filter(|it| !recorded.contains(it.as_str()) && !one.hosts.is_empty());
+        let new = after.iter().filter(|it| !recorded.contains(it.as_str()) && !change.hosts.is_empty());
         lines.extend(new.map(|it| format!("{name} (`{it}`) starts on a new, empty volume")));
         self.findings.destructive.append(&mut lines);
     }
@@ -291,13 +296,15 @@ impl<'a> Review<'a> {
             if !data.is_empty() {
                 let (host, data) =
                     (&view.host.name, data.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
-                let is_it = |it: &Adoption| it.host_id == view.host.id && it.compose_project == *project;
-                let fix = match self.neighbours.iter().find(|it| it.adoption.as_ref().is_some_and(is_it)) {
-                    Some(adopter) => {
-                        format!("it was adopted as {0}, so pass --project {0}", adopter.project.name)
-                    }
-                    None => format!("to take it over, run: muster adopt {host} {project}"),
-                };
+                let is_adoption =
+                    |it: &Adoption| it.host_id == view.host.id && it.compose_project == *project;
+                let fix =
+                    match self.neighbours.iter().find(|it| it.adoption.as_ref().is_some_and(is_adoption)) {
+                        Some(adopter) => {
+                            format!("it was adopted as {0}, so pass --project {0}", adopter.project.name)
+                        }
+                        None => format!("to take it over, run: muster adopt {host} {project}"),
+                    };
                 self.findings.destructive.push(format!(
                     "{host} has a Docker Compose project {project}, whose data this deployment does not use ({data}); {fix}"
                 ));
@@ -313,7 +320,7 @@ impl<'a> Review<'a> {
             return;
         }
         let sharing = self.current(service).filter(|it| it.spec.scale.count() > 1);
-        for Written { mount, storage, .. } in written(self.world, release, None) {
+        for WritableMount { mount, storage, .. } in written(self.world, release, None) {
             let upload = mount.bind_subpath().and_then(|it| spec.container.uploads.get(it));
             if writes(self.world, sharing, &storage) || upload.is_some_and(|it| it.files > 0) {
                 continue;
@@ -327,14 +334,15 @@ impl<'a> Review<'a> {
         }
     }
 
-    /// The host would hold the container back. Saying so now spares the running release.
+    /// Reports conflicting writers. The host would hold the container back, and refusing early protects the running
+    /// release.
     fn other_writers(&mut self, service: &Service, release: &Release, view: &HostView) {
         let (world, host, name) = (self.world, &view.host, &service.name);
         let image = release.spec.container.image.to_string();
         let adopted = world.adoption.iter().flat_map(|it| &it.pending).flat_map(|it| &it.containers);
         let foreign = view.inventory.iter().flat_map(|it| &it.containers);
         let foreign = foreign.filter(|it| !adopted.clone().any(|original| original.id == it.id));
-        for Written { storage, open, .. } in written_on(world, release, &host.id) {
+        for WritableMount { storage, shareable: open, .. } in written_on(world, release, &host.id) {
             let mut others = Vec::new();
             for other in foreign.clone().filter(|it| it.writes(&storage, &world.project.name, &image)) {
                 let adopt = other
@@ -348,29 +356,29 @@ impl<'a> Review<'a> {
                 for replica in project
                     .replicas
                     .iter()
-                    .filter(|it| it.host_id == host.id && it.stays() && !project.is_completed(it))
+                    .filter(|it| it.host_id == host.id && it.is_active() && !project.is_completed(it))
                 {
-                    let Some((service, its)) = project.service_of(replica).zip(project.release_of(replica))
+                    let Some((service, other)) = project.service_of(replica).zip(project.release_of(replica))
                     else {
                         continue;
                     };
-                    let related = same_image(&image, &its.spec.container.image.to_string());
-                    let theirs = written_on(project, its, &host.id)
+                    let related = same_image(&image, &other.spec.container.image.to_string());
+                    let their_mount = written_on(project, other, &host.id)
                         .into_iter()
                         .find(|it| storage.conflicts(&it.storage, related));
-                    let who = format!("service {}/{}", project.project.name, service.name);
-                    others.extend(theirs.map(|it| (who, open || it.open, String::new())));
+                    let writer = format!("service {}/{}", project.project.name, service.name);
+                    others.extend(their_mount.map(|it| (writer, open || it.shareable, String::new())));
                 }
             }
             others.dedup();
-            for (who, on_purpose, adopt) in others {
-                let text = format!("{name}: {storage} on {} is in use by {who}", host.name);
+            for (writer, is_intentional, adopt) in others {
+                let text = format!("{name}: {storage} on {} is in use by {writer}", host.name);
                 let share = if storage.volume.is_some() {
                     "declare the volume external"
                 } else {
                     "set x-muster.share_volumes"
                 };
-                match on_purpose {
+                match is_intentional {
                     true => self.findings.warnings.push(format!("{text}; both will write to it")),
                     false => self.findings.refusals.push(format!(
                         "{text}; stop it first{adopt}, or {share} if both are meant to write to it"

@@ -1,5 +1,4 @@
-//! A network of somebody else on a host has the block of addresses that a network of ours was to have: deployments come to
-//! their end all the same, in another block, and networks that work stay where they are.
+//! Subnet conflicts with foreign networks: deployments complete in another subnet, and working networks do not move.
 
 use model::hosting::DeploymentState;
 use model::service::Order;
@@ -7,19 +6,19 @@ use model::service::Order;
 use crate::world::{Sim, spec};
 
 #[test]
-fn a_block_that_somebody_elses_network_has_is_not_asked_for() {
+fn avoids_subnet_of_foreign_network() {
     let mut sim = Sim::new();
     sim.foreign_network("10.208.0.0/23", "corp");
-    // The host connects and says so before anything is deployed.
+    // The host connects and reports the network before anything is deployed.
     sim.steps(1);
-    sim.deploy(&[("web", spec("web:1").times(2).checked())]);
+    sim.deploy(&[("web", spec("web:1").replicas(2).with_health_check())]);
     sim.finish();
     assert_eq!((sim.state(), sim.refusals()), (DeploymentState::Done, 0));
-    assert_eq!(sim.blocks(), ["10.208.2.0/24"]);
+    assert_eq!(sim.subnets(), ["10.208.2.0/24"]);
 }
 
 #[test]
-fn a_block_that_the_engine_refuses_is_given_up_within_the_deployment() {
+fn refused_subnet_is_replaced_within_the_deployment() {
     let (first, stop) = (Order::StartFirst, Order::StopFirst);
     let cases = [
         (true, first, "10.208.0.0/23", "10.208.2.0/24"),
@@ -28,67 +27,70 @@ fn a_block_that_the_engine_refuses_is_given_up_within_the_deployment() {
         (true, stop, "10.208.0.0/24", "10.208.1.0/24"),
         (false, first, "10.208.0.0/24", "10.208.1.0/24"),
     ];
-    for (tells, order, block, expected) in cases {
+    for (reports_subnets, order, block, expected) in cases {
         let mut sim = Sim::new();
-        if !tells {
-            sim.tells_no_blocks();
+        if !reports_subnets {
+            sim.disable_subnet_reports();
         }
-        sim.deploy(&[("web", spec("web:1").order(order).times(2).checked()), ("db", spec("db:1"))]);
-        // The controller has decided, and the network comes before the host is told.
+        sim.deploy(&[
+            ("web", spec("web:1").order(order).replicas(2).with_health_check()),
+            ("db", spec("db:1")),
+        ]);
+        // The foreign network appears after the controller has decided, but before the host is updated.
         sim.foreign_network(block, "corp");
         sim.finish();
         assert_eq!(sim.state(), DeploymentState::Done, "{}", sim.reason());
         assert_eq!((sim.serving("web"), sim.serving("db")), (2, 1));
-        assert_eq!(sim.blocks(), [expected], "tells: {tells}, {order:?}, {block}");
+        assert_eq!(sim.subnets(), [expected], "tells: {reports_subnets}, {order:?}, {block}");
     }
 }
 
 #[test]
-fn a_network_that_has_containers_stays_where_it_is_whatever_is_said_of_its_block() {
+fn network_with_containers_keeps_its_subnet_despite_overlap() {
     let mut sim = Sim::new();
-    sim.deploy(&[("web", spec("web:1").times(2).checked())]);
+    sim.deploy(&[("web", spec("web:1").replicas(2).with_health_check())]);
     sim.finish();
-    let (before, ids) = (sim.blocks(), sim.ids("web"));
+    let (before, ids) = (sim.subnets(), sim.ids("web"));
     sim.foreign_network("10.208.0.0/16", "overlay");
     sim.steps(40);
-    assert_eq!((sim.blocks(), sim.ids("web")), (before.clone(), ids));
-    sim.deploy(&[("web", spec("web:2").times(2).checked())]);
+    assert_eq!((sim.subnets(), sim.ids("web")), (before.clone(), ids));
+    sim.deploy(&[("web", spec("web:2").replicas(2).with_health_check())]);
     sim.watch(|sim| assert_eq!(sim.serving("web").min(2), 2, "fewer than before"));
     sim.finish();
-    assert_eq!((sim.state(), sim.blocks()), (DeploymentState::Done, before));
+    assert_eq!((sim.state(), sim.subnets()), (DeploymentState::Done, before));
 }
 
 #[test]
-fn a_place_that_was_kept_and_is_somebody_elses_now_is_left_for_another() {
+fn unused_network_moves_when_its_subnet_is_taken() {
     let mut sim = Sim::new();
     sim.deploy(&[("web", spec("web:1"))]);
     sim.finish();
     sim.deploy(&[]);
     sim.finish();
-    assert!(sim.blocks().is_empty());
+    assert!(sim.subnets().is_empty());
     sim.foreign_network("10.208.0.128/25", "corp");
     sim.steps(1);
     sim.deploy(&[("web", spec("web:1"))]);
     sim.finish();
     assert_eq!((sim.state(), sim.refusals()), (DeploymentState::Done, 0));
-    assert_eq!(sim.blocks(), ["10.208.1.0/24"]);
+    assert_eq!(sim.subnets(), ["10.208.1.0/24"]);
 }
 
 #[test]
-fn when_nothing_is_left_the_deployment_says_what_is_in_the_way() {
+fn subnet_exhaustion_names_the_conflict() {
     let mut sim = Sim::new();
     sim.foreign_network("10.192.0.0/10", "corp");
     sim.steps(1);
     sim.deploy(&[("web", spec("web:1"))]);
     sim.end();
     assert_eq!(sim.state(), DeploymentState::RolledBack);
-    let why = "web: no eligible host: h1 has no free subnet for the network default in 10.208.0.0/20, which \
+    let reason = "web: no eligible host: h1 has no free subnet for the network default in 10.208.0.0/20, which \
          overlaps with 10.192.0.0/10 of the engine's network corp; h2 is offline";
-    assert_eq!(sim.reason(), why);
+    assert_eq!(sim.reason(), reason);
 }
 
 #[test]
-fn an_engine_that_refuses_every_block_is_not_asked_for_ever() {
+fn gives_up_when_engine_refuses_every_subnet() {
     let mut sim = Sim::new();
     sim.refuses_all_networks();
     sim.deploy(&[("web", spec("web:1"))]);

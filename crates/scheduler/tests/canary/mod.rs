@@ -12,17 +12,18 @@ const GOOD: (f64, f64) = (0.0, 20.0);
 
 fn update(replicas: u32, canary: CanarySpec, per_tick: u32, releases: [(f64, f64); 2]) -> Sim {
     let mut sim = Sim::new();
-    sim.deploy(&[("web", spec("web:1").times(replicas))]);
+    sim.deploy(&[("web", spec("web:1").replicas(replicas))]);
     sim.end();
-    (sim.traffic.per_tick, sim.traffic.releases) = (per_tick, releases);
-    sim.deploy(&[("web", spec("web:2").times(replicas).canary(canary))]);
+    sim.traffic.per_tick = per_tick;
+    sim.traffic.releases = releases;
+    sim.deploy(&[("web", spec("web:2").replicas(replicas).canary(canary))]);
     sim
 }
 
 #[test]
 fn every_old_replica_serves_until_the_last_stage_has_soaked() {
     let mut sim = update(4, CanarySpec::default(), 10, [GOOD; 2]);
-    let began = sim.now();
+    let started_at = sim.now();
     sim.watch(|sim| {
         if sim.stage_states().contains(&Soaking) {
             assert_eq!(sim.images_in("web", Phase::Serving), ["web:1"; 4]);
@@ -30,7 +31,7 @@ fn every_old_replica_serves_until_the_last_stage_has_soaked() {
         }
     });
     sim.run_until(|sim| sim.stage_states() == [Passed; 3]);
-    assert!((180_000..190_000).contains(&(sim.now() - began)));
+    assert!((180_000..190_000).contains(&(sim.now() - started_at)));
     sim.finish();
     assert_eq!(sim.images("web"), ["web:2"; 4]);
 }
@@ -144,7 +145,9 @@ fn a_release_that_failed_its_few_requests_does_not_continue_by_itself() {
         update(1, CanarySpec { on_low_traffic: LowTraffic::Continue, ..CanarySpec::default() }, 0, [GOOD; 2]);
     sim.steps(100);
     let counted = sim.traffic.stages.values_mut().next().unwrap();
-    (counted.baseline.latency[0], counted.canary.latency[0], counted.canary.errors) = (80, 4, 4);
+    counted.baseline.latency[0] = 80;
+    counted.canary.latency[0] = 4;
+    counted.canary.errors = 4;
     sim.steps(1000);
     assert_eq!(sim.stage_states(), [StageState::LowTraffic, Pending, Pending]);
 }

@@ -47,7 +47,8 @@ fn rename_volume(file: &mut File, from: &str, to: &str, name: Option<String>) {
 fn a_renamed_service_starts_only_after_the_old_one_has_exited() {
     let mut file = wiki();
     let mut editor = running(&file);
-    (file.services[0].name, editor.slow_stops) = ("postgres".to_owned(), 2);
+    file.services[0].name = "postgres".to_owned();
+    editor.slow_stops = 2;
     assert_eq!(editor.deploy(&file, false), Default::default());
     assert_eq!(editor.settle("wiki"), Some(Done));
     assert_eq!(
@@ -60,7 +61,8 @@ fn a_renamed_service_starts_only_after_the_old_one_has_exited() {
 fn a_rename_to_an_image_that_is_missing_stops_nothing() {
     let mut file = wiki();
     let mut editor = running(&file);
-    (file.services[0].name, file.services[0].image) = ("postgres".to_owned(), "missing:1".to_owned());
+    file.services[0].name = "postgres".to_owned();
+    file.services[0].image = "missing:1".to_owned();
     editor.deploy(&file, false);
     for _ in 0..10 {
         editor.tick();
@@ -83,7 +85,8 @@ fn a_volume_moves_to_a_service_that_its_former_writer_depends_on() {
 fn start_first_does_not_put_two_writers_on_a_volume() {
     let mut file = wiki();
     let mut editor = running(&file);
-    (file.services[0].start_first, file.services[0].image) = (true, "db:2".to_owned());
+    file.services[0].start_first = true;
+    file.services[0].image = "db:2".to_owned();
     editor.deploy(&file, false);
     assert_eq!((editor.settle("wiki"), editor.violations), (Some(Done), vec![]));
 }
@@ -134,8 +137,8 @@ fn edit(random: &mut fastrand::Rng, editor: &mut Editor, file: &mut File, fresh:
         }
         8 => {
             let image = if random.u8(..4) == 0 { "missing" } else { "app" };
-            (file.services[one].image, file.services[one].start_first) =
-                (format!("{image}:{fresh}"), random.bool());
+            file.services[one].image = format!("{image}:{fresh}");
+            file.services[one].start_first = random.bool();
         }
         9 => {
             editor.foreign_container(random.usize(..100));
@@ -174,7 +177,7 @@ fn violations(seed: u64, rules: Rules) -> Vec<String> {
     editor.violations
 }
 
-fn hold(seeds: std::ops::Range<u64>) {
+fn assert_invariants(seeds: std::ops::Range<u64>) {
     for seed in seeds {
         assert_eq!(violations(seed, Rules::Both), [""; 0], "seed {seed}");
     }
@@ -182,13 +185,13 @@ fn hold(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn edits_never_give_a_volume_a_second_writer_or_start_on_an_empty_one_by_surprise() {
-    hold(0..200);
+    assert_invariants(0..200);
 }
 
 mod full {
     #[test]
     fn ten_thousand_sequences_of_edits_hold_both_invariants() {
-        super::hold(0..10_000);
+        super::assert_invariants(0..10_000);
     }
 }
 

@@ -4,17 +4,17 @@ use model::hosting::{DeploymentState, HostMode};
 use model::service::{Condition, Order};
 
 use crate::world::cluster::{Cluster, Link};
-use crate::world::{Wish, spec};
+use crate::world::{SpecBuilder, spec};
 
-fn deployed(hosts: u8, services: &[(&str, Wish)]) -> Cluster {
+fn deployed(hosts: u8, services: &[(&str, SpecBuilder)]) -> Cluster {
     let mut cluster = Cluster::new(hosts);
     cluster.sim.deploy(services);
     cluster.converge();
     cluster
 }
 
-fn web() -> (&'static str, Wish) {
-    ("web", spec("web:1").times(3).spread())
+fn web() -> (&'static str, SpecBuilder) {
+    ("web", spec("web:1").replicas(3).spread())
 }
 
 #[test]
@@ -49,19 +49,19 @@ fn off_2_h13_singletons_and_replicas_with_volumes_are_not_replaced() {
 }
 
 #[test]
-fn off_3_a_returning_host_leaves_the_longest_running_copy_unless_the_service_says_otherwise() {
-    for (wish, link, keeper) in [
+fn off_3_returning_host_keeps_longest_running_copy_unless_configured_otherwise() {
+    for (service_spec, link, surviving_host) in [
         (spec("web:1"), Link::Cut, 0),
         (spec("web:1"), Link::PoweredOff, 1),
         (spec("web:1").keep_replacement(), Link::Cut, 1),
     ] {
-        let mut cluster = deployed(2, &[("web", wish)]);
+        let mut cluster = deployed(2, &[("web", service_spec)]);
         cluster.link(0, link);
         cluster.run(200);
         assert!(cluster.hosts_of("web").contains(&1));
         cluster.link(0, Link::Up);
         cluster.converge();
-        assert_eq!(cluster.hosts_of("web"), [keeper], "{link:?}");
+        assert_eq!(cluster.hosts_of("web"), [surviving_host], "{link:?}");
     }
 }
 
@@ -124,7 +124,7 @@ fn nothing_fails_over_from_or_to_an_old_agent() {
 }
 
 #[test]
-fn a_fence_needs_a_host_for_what_it_gives_up() {
+fn fence_requires_a_host_for_stranded_replicas() {
     let mut cluster = deployed(2, &[("db", spec("db:1").volume("data"))]);
     cluster.link(0, Link::PoweredOff);
     cluster.run(60);
@@ -139,7 +139,7 @@ fn a_deployment_succeeds_after_a_failover() {
         let mut cluster = deployed(3, &[web()]);
         cluster.link(0, Link::Cut);
         cluster.run(200);
-        cluster.sim.deploy(&[("web", spec("web:2").times(3).order(order))]);
+        cluster.sim.deploy(&[("web", spec("web:2").replicas(3).order(order))]);
         cluster.run(200);
         assert!(!cluster.sim.is_deploying());
         assert_eq!(cluster.sim.state(), DeploymentState::Done);
@@ -155,7 +155,7 @@ fn a_drain_starts_replacements_first_and_maintenance_stops_dependents_first() {
         2,
         &[
             ("db", spec("db:1").volume("rows")),
-            ("files", spec("files:1").volume("files").after("db", Condition::Started)),
+            ("files", spec("files:1").volume("files").depends_on("db", Condition::Started)),
             ("api", spec("api:1").order(Order::StopFirst)),
             ("cron", spec("cron:1").singleton()),
         ],
@@ -175,7 +175,7 @@ fn a_drain_starts_replacements_first_and_maintenance_stops_dependents_first() {
 }
 
 #[test]
-fn seeded_fault_sequences_stop_nothing_wrongly_double_no_singleton_and_converge() {
+fn seeded_faults_converge_without_wrong_stops_or_duplicate_singletons() {
     fault_sequences(100);
     fault_sequence(423);
 }
@@ -210,7 +210,7 @@ fn fault_sequence(seed: u64) {
         let [web, api, cron, db] =
             ["web", "api", "cron", "db"].map(|it| spec(&format!("{it}:{}", random.u8(1..3))));
         [
-            ("web", web.times(random.u32(1..4)).spread()),
+            ("web", web.replicas(random.u32(1..4)).spread()),
             ("api", api.order(Order::StopFirst)),
             ("cron", cron.singleton()),
             ("db", db.volume("data")),

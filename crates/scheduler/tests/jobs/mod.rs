@@ -12,7 +12,7 @@ use super::*;
 
 const MINUTE: i64 = 60_000;
 
-/// A project, and a store that applies what is decided about its jobs.
+/// A project with a fake store that applies job decisions.
 struct Jobs {
     fleet: Fleet,
     runs: Vec<Task>,
@@ -51,7 +51,7 @@ impl Jobs {
     }
 
     /// Adds a service to the deployment: an update if it has `from`.
-    fn deploys(&mut self, name: &str, from: bool, needs: Option<&str>, migrates: bool) {
+    fn add_to_deployment(&mut self, name: &str, from: bool, needs: Option<&str>, migrates: bool) {
         let world = &mut self.fleet.world;
         let number = 10 * u8::try_from(world.services.len()).unwrap();
         let id = ServiceId::generate(1, [number; 10]);
@@ -152,7 +152,7 @@ impl Jobs {
 #[test]
 fn h22_after_three_hours_of_downtime_a_schedule_runs_once_or_not_at_all() {
     let mut jobs = Jobs::every_minute(Overlap::Allow, true);
-    assert_eq!(jobs.settle(180 * MINUTE + 5).look_at, Some(UnixMillis(181 * MINUTE)));
+    assert_eq!(jobs.settle(180 * MINUTE + 5).requeue_at, Some(UnixMillis(181 * MINUTE)));
     assert_eq!((jobs.states(), jobs.runs[0].kind), (vec!["running"], TaskKind::Cron));
     let mut jobs = Jobs::every_minute(Overlap::Allow, false);
     let hourly =
@@ -181,11 +181,11 @@ fn each_overlap_policy_decides_about_a_run_that_outlasts_its_interval() {
 #[test]
 fn a_pre_deploy_job_waits_for_its_dependencies_and_holds_every_other_update() {
     let mut jobs = Jobs::new();
-    jobs.deploys("db", true, None, false);
-    jobs.deploys("api", true, Some("db"), true);
-    jobs.deploys("worker", true, None, false);
-    jobs.deploys("front", false, Some("api"), false);
-    jobs.deploys("cache", false, None, false);
+    jobs.add_to_deployment("db", true, None, false);
+    jobs.add_to_deployment("api", true, Some("db"), true);
+    jobs.add_to_deployment("worker", true, None, false);
+    jobs.add_to_deployment("front", false, Some("api"), false);
+    jobs.add_to_deployment("cache", false, None, false);
     assert_eq!((jobs.held(), jobs.runs.len()), (["api", "worker", "front"].map(str::to_owned).to_vec(), 0));
     jobs.fleet.world.deployment.as_mut().unwrap().items[0].outcome = ItemOutcome::Done;
     assert_eq!((jobs.held().len(), jobs.states()), (3, vec!["running"]));
@@ -203,13 +203,13 @@ fn a_pre_deploy_job_waits_for_its_dependencies_and_holds_every_other_update() {
 #[test]
 fn a_failed_pre_deploy_job_rolls_back_and_a_rollback_runs_none() {
     let mut jobs = Jobs::new();
-    jobs.deploys("api", true, None, true);
+    jobs.add_to_deployment("api", true, None, true);
     jobs.settle(1);
     jobs.runs[0].outcome = Some(Outcome::failed("it exited with code 3"));
     let step = jobs.settle(2);
     let changes = gated_step(&jobs.fleet.world, &jobs.fleet.hosts, &step, UnixMillis(2)).changes;
     assert!(
-        matches!(&changes[1], Change::Deployment { state: DeploymentState::RollingBack, reason: Some(why) } if why.contains("code 3"))
+        matches!(&changes[1], Change::Deployment { state: DeploymentState::RollingBack, reason: Some(reason) } if reason.contains("code 3"))
     );
     jobs.deployed.extend(jobs.runs.pop().unwrap().details.release_id);
     assert_eq!((jobs.held().len(), jobs.runs.len()), (0, 0));

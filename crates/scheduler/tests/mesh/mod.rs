@@ -3,7 +3,7 @@
 use host_proto::DesiredState;
 use host_proto::id::NetworkId;
 use host_proto::message::WireGuardFacts;
-use model::hosting::{Address, MeshHost, MeshSettings, NetworkPlace, Segment, Subnet};
+use model::hosting::{Address, MeshHost, MeshSettings, NetworkPlacement, Segment, Subnet};
 use scheduler::address::free_aliasable_ip;
 use scheduler::mesh::Topology;
 use scheduler::{HostWorld, desired_state};
@@ -21,7 +21,7 @@ fn member(number: u8, subnets: &[&str]) -> MeshHost {
     let segments = subnets.iter().zip(0..).map(|(text, index)| Segment {
         name: format!("net{index}"),
         alias: None,
-        place: NetworkPlace {
+        network: NetworkPlacement {
             id: NetworkId::generate(index, [number; 10]),
             project_id: ProjectId::generate(1, [1; 10]),
             host_id: host.id.clone(),
@@ -50,9 +50,9 @@ fn routed_subnets_are_unique_and_stable_whatever_hosts_had_before() {
         let mut hosts =
             [(1, pick), (2, pick / 6), (3, pick / 36)].map(|(number, at)| member(number, &[choices[at % 6]]));
         let (topology, aliases) = build(&hosts);
-        let mut blocks = Blocks::new(subnet("10.208.0.0/12"));
+        let mut blocks = HostSubnets::new(subnet("10.208.0.0/12"));
         blocks.fleet = topology.subnets();
-        let places = hosts.each_ref().map(|it| &it.segments[0].place);
+        let places = hosts.each_ref().map(|it| &it.segments[0].network);
         for place in places {
             let route = topology.routed_subnet(&place.id).unwrap();
             let others = places.iter().filter(|it| it.id != place.id);
@@ -62,11 +62,11 @@ fn routed_subnets_are_unique_and_stable_whatever_hosts_had_before() {
             assert_eq!(others.find(|it| it.overlaps(route)), None, "{places:?}");
         }
         for segment in hosts.iter_mut().flat_map(|it| &mut it.segments) {
-            segment.alias = aliases.iter().find(|(id, _)| *id == segment.place.id).map(|(_, it)| *it);
+            segment.alias = aliases.iter().find(|(id, _)| *id == segment.network.id).map(|(_, it)| *it);
         }
         assert_eq!(build(&hosts).1, []);
         // A route outlives the overlap that it was allocated for.
-        let id = &hosts[0].segments[0].place.id;
+        let id = &hosts[0].segments[0].network.id;
         assert_eq!(build(&hosts[..2]).0.routed_subnet(id), topology.routed_subnet(id));
     }
 }
@@ -92,8 +92,8 @@ fn names_leave_out_unreachable_hosts_and_old_agents() {
     let mut fleet = Fleet::new(None, 4, (1..=4).map(|number| host(number, None)).collect());
     let release = fleet.release().id.clone();
     for (index, number) in (1..=4).enumerate() {
-        let place = hosts[index].segments[0].place.clone();
-        fleet.serves(number, &release, index);
+        let place = hosts[index].segments[0].network.clone();
+        fleet.add_serving_replica(number, &release, index);
         fleet.world.replicas[index].addresses =
             vec![Address { network_id: place.id.clone(), ip: [10, 208, 0, 2].into() }];
         fleet.world.networks.push(place);

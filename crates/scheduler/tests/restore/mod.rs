@@ -2,7 +2,7 @@
 
 use host_proto::id::VolumeId;
 use model::UnixMillis;
-use model::hosting::{HostMode, Phase, VolumePlace};
+use model::hosting::{HostMode, Phase, VolumePlacement};
 use scheduler::Presence;
 use scheduler::desired::engine_volume_name;
 use scheduler::restore::{Switch, staged, switch};
@@ -12,13 +12,13 @@ use crate::{Fleet, host, with_volume};
 /// One replica on h1, with the volume `data`.
 fn running() -> Fleet {
     let mut fleet = with_volume(vec![host(1, None), host(2, None)]);
-    fleet.serves(1, &fleet.release().id.clone(), 0);
+    fleet.add_serving_replica(1, &fleet.release().id.clone(), 0);
     let spec = fleet.release().spec.shared.volumes[0].clone();
-    fleet.world.volumes.push(VolumePlace { spec, ..new_volume(&fleet, "data", 0, 1) });
+    fleet.world.volumes.push(VolumePlacement { spec, ..new_volume(&fleet, "data", 0, 1) });
     fleet
 }
 
-fn new_volume(fleet: &Fleet, name: &str, host: usize, seed: u8) -> VolumePlace {
+fn new_volume(fleet: &Fleet, name: &str, host: usize, seed: u8) -> VolumePlacement {
     staged(
         &fleet.world,
         name,
@@ -35,8 +35,8 @@ fn plan(fleet: &Fleet, name: &str, empty_volumes: bool) -> Result<Switch, String
 #[test]
 fn a_stranded_service_follows_its_restored_volume_and_both_volumes_keep_their_engine_names() {
     let mut fleet = running();
-    fleet.hosts[0].presence = Presence::Gone;
-    let names = |volumes: &[VolumePlace]| {
+    fleet.hosts[0].presence = Presence::Offline;
+    let names = |volumes: &[VolumePlacement]| {
         volumes.iter().map(|it| engine_volume_name(&fleet.world, it)).collect::<Vec<_>>()
     };
     let plan = plan(&fleet, "data", false).unwrap();
@@ -44,18 +44,20 @@ fn a_stranded_service_follows_its_restored_volume_and_both_volumes_keep_their_en
         names(&plan.volumes),
         names(&[new_volume(&fleet, "data", 1, 2), fleet.world.volumes[0].clone()])
     );
-    assert!(plan.volumes.iter().all(|it| !it.doomed));
+    assert!(plan.volumes.iter().all(|it| !it.pending_deletion));
     assert_eq!((plan.forget, plan.remove), (vec![fleet.world.replicas[0].id.clone()], vec![]));
-    (fleet.world.volumes, fleet.world.replicas) = (plan.volumes, Vec::new());
+    fleet.world.volumes = plan.volumes;
+    fleet.world.replicas = Vec::new();
     assert_eq!(fleet.added(), ["h2"]);
 }
 
 #[test]
-fn a_replica_on_an_online_host_is_removed_and_not_given_up() {
+fn replica_on_online_host_is_removed_not_abandoned() {
     let mut fleet = running();
     let plan = plan(&fleet, "data", false).unwrap();
     assert_eq!((plan.forget, plan.remove), (vec![], vec![fleet.world.replicas[0].id.clone()]));
-    (fleet.world.volumes, fleet.world.replicas[0].phase) = (plan.volumes, Phase::Removing);
+    fleet.world.volumes = plan.volumes;
+    fleet.world.replicas[0].phase = Phase::Removing;
     assert_eq!(fleet.added(), ["h2"]);
 }
 

@@ -7,7 +7,7 @@ use host_proto::desired::{Original, Takeover};
 use host_proto::id::{ProjectId, ServiceId, VolumeId};
 use host_proto::inventory::{ComposeService, ForeignContainer, Inventory, Storage, StorageMount};
 use model::UnixMillis;
-use model::hosting::{Adoption, ProjectWorld, Release, Service, VolumePlace};
+use model::hosting::{Adoption, ProjectSnapshot, Release, Service, VolumePlacement};
 use model::service::bind::Archive;
 use model::service::{Mount, MountSource, Scale, ServiceSpec, VolumeOrigin, VolumeSpec};
 use scheduler::storage::{Findings, Proposed, review};
@@ -22,8 +22,8 @@ fn running(services: &[&str]) -> Fleet {
     fleet.hosts.iter_mut().for_each(|it| it.inventory = Some(Inventory::default()));
     fleet.world.services.clear();
     for text in services {
-        let release = fleet.want(text);
-        fleet.serves(1, &release.id, 0);
+        let release = fleet.set_current(text);
+        fleet.add_serving_replica(1, &release.id, 0);
         fleet.world.replicas.last_mut().unwrap().service_id = release.service_id;
         release.spec.shared.volumes.into_iter().for_each(|spec| fleet.record(spec, 0));
     }
@@ -31,9 +31,10 @@ fn running(services: &[&str]) -> Fleet {
 }
 
 /// The project `wiki`, with one service on h1.
-fn neighbour(service: &str) -> ProjectWorld {
+fn neighbour(service: &str) -> ProjectSnapshot {
     let mut world = running(&[service]).world;
-    (world.project.id, world.project.name) = (ProjectId::generate(2, [2; 10]), "wiki".to_owned());
+    world.project.id = ProjectId::generate(2, [2; 10]);
+    world.project.name = "wiki".to_owned();
     world
 }
 
@@ -101,7 +102,7 @@ impl Fleet {
     }
 
     /// Makes a release the current one of its service, and leaves the replicas as they are.
-    fn want(&mut self, text: &str) -> Release {
+    fn set_current(&mut self, text: &str) -> Release {
         let (service, release) = self.parse(text);
         self.world.services.retain(|it| it.id != service.id);
         self.world.services.push(Service { current: Some(release.id.clone()), ..service });
@@ -111,12 +112,12 @@ impl Fleet {
 
     fn record(&mut self, spec: VolumeSpec, host: usize) {
         let number = u8::try_from(self.world.volumes.len()).unwrap();
-        self.world.volumes.push(VolumePlace {
+        self.world.volumes.push(VolumePlacement {
             id: VolumeId::generate(1, [number; 10]),
             project_id: self.world.project.id.clone(),
             host_id: self.hosts[host].host.id.clone(),
             spec,
-            doomed: false,
+            pending_deletion: false,
             created_at: UnixMillis(number.into()),
         });
     }
@@ -168,7 +169,7 @@ impl Fleet {
     }
 
     /// Reviews a deployment to one host. `-name` removes a service.
-    fn review(&self, changes: &[&str], host: usize, neighbours: &[ProjectWorld]) -> Findings {
+    fn review(&self, changes: &[&str], host: usize, neighbours: &[ProjectSnapshot]) -> Findings {
         let parsed: Vec<_> = changes.iter().map(|it| self.parse(it.trim_start_matches('-'))).collect();
         let proposed = parsed.iter().zip(changes).map(|((service, release), text)| {
             let release = (!text.starts_with('-')).then_some(release);

@@ -1,4 +1,4 @@
-//! What a plan says about data that starts empty or is left behind.
+//! Plan findings about data that starts empty or is left behind.
 
 use host_proto::inventory::Storage;
 use scheduler::desired::engine_volume_name;
@@ -8,7 +8,7 @@ use super::{NONE, neighbour, running, volume};
 const EMPTY: &str = "db (`data`) starts on a new, empty volume";
 
 #[test]
-fn an_edit_is_destructive_only_if_it_parts_a_service_from_its_data() {
+fn edit_is_destructive_only_if_it_separates_a_service_from_its_data() {
     let cases: [(&[&str], &[&str], &[&str]); 15] = [
         (&[], &["db data:/d"], &[EMPTY]),
         (&[], &["db data:/d:ro external:/e"], &[]),
@@ -46,7 +46,7 @@ fn a_global_service_starts_empty_only_on_a_host_without_its_volume() {
     let own = [format!("{EMPTY}; each host of a global service has its own")];
     assert_eq!(fleet.destructive(&db), NONE);
     assert_eq!(fleet.review(&db, 1, &[]).destructive, own);
-    fleet.world.volumes[0].doomed = true;
+    fleet.world.volumes[0].pending_deletion = true;
     assert_eq!(fleet.destructive(&db), own);
 }
 
@@ -67,13 +67,13 @@ fn a_volume_counts_as_pruned_only_if_its_hosts_complete_inventory_lacks_it() {
 #[test]
 fn a_new_volume_names_the_data_that_the_user_may_have_meant() {
     let (db, mut fleet) = (["db data:/d"], running(&[]));
-    let beside = |service| fleet.review(&db, 0, &[neighbour(service)]).destructive;
-    assert_eq!(beside("db data:/d"), [format!("{EMPTY}; it does not use the one of project wiki")]);
-    assert_eq!(beside("db other:/d"), [EMPTY]);
-    assert_eq!(beside("web data:/d"), [EMPTY]);
+    let with_neighbour = |service| fleet.review(&db, 0, &[neighbour(service)]).destructive;
+    assert_eq!(with_neighbour("db data:/d"), [format!("{EMPTY}; it does not use the one of project wiki")]);
+    assert_eq!(with_neighbour("db other:/d"), [EMPTY]);
+    assert_eq!(with_neighbour("web data:/d"), [EMPTY]);
     fleet.inventory(1).volumes.insert("shop_data".to_owned());
     assert_eq!(fleet.destructive(&db), [format!("{EMPTY}; it does not use shop_data on h2")]);
-    fleet.hosts[0] = crate::has(fleet.hosts[0].clone(), &[7]);
+    fleet.hosts[0] = crate::with_leftovers(fleet.hosts[0].clone(), &[7]);
     assert_eq!(fleet.destructive(&db), NONE, "a restored server takes its volume back");
 }
 
@@ -111,15 +111,15 @@ fn a_host_path_does_not_follow_its_service() {
 #[test]
 fn a_new_host_path_may_be_empty_unless_the_host_is_certain() {
     let mut fleet = running(&[]);
-    let doubt = [
+    let warning = [
         "db uses /srv/pg on h1, which may be empty; if the data is on another host, set x-muster.placement.host",
     ];
-    assert_eq!(fleet.destructive(&["db /srv/pg:/d"]), doubt);
+    assert_eq!(fleet.destructive(&["db /srv/pg:/d"]), warning);
     for certain in ["db /srv/pg:/d host=h1", "db /srv/pg:/d global", "db /etc/ssl:/d"] {
         assert_eq!(fleet.destructive(&[certain]), NONE, "{certain}");
     }
     fleet.world.adoption = Some(fleet.adoption(0, "shop", None));
-    assert_eq!(fleet.destructive(&["db /srv/pg:/d /srv/app/logs:/l"]), doubt);
+    assert_eq!(fleet.destructive(&["db /srv/pg:/d /srv/app/logs:/l"]), warning);
     fleet.world.adoption = Some(fleet.adoption(0, "shop", Some("c1")));
     assert_eq!(fleet.destructive(&["db /srv/pg:/d"]), NONE);
 }
@@ -161,13 +161,13 @@ fn a_first_deployment_points_to_the_data_of_a_compose_project_with_its_name() {
         assert_eq!(fleet.review(&["db"], 0, &[wiki]).destructive, [format!("{unused}; {fix}")]);
     }
     fleet.world.adoption = Some(fleet.adoption(0, "shop", None));
-    for silent in [
+    for unaffected in [
         fleet,
         running(&["web"]).with_foreign("shop", data(), false),
         running(&[]).with_foreign("blog", data(), false),
         running(&[]).with_foreign("shop", data(), true),
         running(&[]).with_foreign("shop", Storage::host_path("/run/docker.sock"), false),
     ] {
-        assert_eq!(silent.destructive(&["db"]), NONE);
+        assert_eq!(unaffected.destructive(&["db"]), NONE);
     }
 }

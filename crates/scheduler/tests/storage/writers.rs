@@ -15,7 +15,7 @@ use scheduler::{Change, HostWorld, anonymous, desired_state, left, step};
 use super::{NONE, neighbour, running, volume};
 use crate::Fleet;
 
-/// What h1 is told about db's replica.
+/// Returns the spec that h1 receives for db's replica.
 fn desired(fleet: &Fleet) -> ReplicaSpec {
     let state = desired_state(&HostWorld {
         host: &fleet.hosts[0].host,
@@ -45,7 +45,7 @@ fn report(fleet: &mut Fleet, volumes: &[(&str, &str)]) {
     replica.report = Some(ReplicaReport {
         container_id: Some("c".to_owned()),
         anonymous_volumes: volumes.iter().map(|&(target, name)| (target.into(), name.into())).collect(),
-        ..ReplicaReport::of(ids, "", ReplicaState::Running)
+        ..ReplicaReport::new(ids, "", ReplicaState::Running)
     });
 }
 
@@ -75,8 +75,8 @@ fn a_service_cannot_roll_back_onto_a_volume_that_has_passed_to_another() {
     let conflict = |target, db, pg| {
         let mut fleet = running(&[target]);
         let target = fleet.release().clone();
-        fleet.want(db);
-        fleet.want(pg);
+        fleet.set_current(db);
+        fleet.set_current(pg);
         rollback_conflict(&fleet.world, &fleet.world.services[0], &target)
     };
     assert_eq!(
@@ -113,7 +113,7 @@ fn a_private_volume_is_known_by_its_docker_name_on_its_host() {
     let name = scheduler::desired::engine_volume_name(&fleet.world, &fleet.world.volumes[1]);
     let mut fleet = fleet.with_foreign("blog", Storage::volume(&name, None), false);
     assert_eq!(fleet.review(&db, 0, &[]).refusals.len(), 1);
-    fleet.world.volumes[1].doomed = true;
+    fleet.world.volumes[1].pending_deletion = true;
     assert_eq!(fleet.review(&db, 0, &[]).refusals, NONE);
 }
 
@@ -140,13 +140,13 @@ fn a_writer_in_another_project_counts_while_it_runs_on_the_same_host() {
 #[test]
 fn a_service_goes_to_the_one_host_that_has_its_named_volume() {
     let mut fleet = running(&[]);
-    fleet.want("db named:/d");
+    fleet.set_current("db named:/d");
     fleet.inventory(1).volumes.insert("pg".to_owned());
     assert_eq!(fleet.added(), ["h2"]);
     fleet.inventory(0).volumes.insert("pg".to_owned());
     assert_eq!(fleet.added(), NONE);
     fleet.record(VolumeSpec { name: "deleted".to_owned(), ..volume("named") }, 0);
-    fleet.world.volumes[0].doomed = true;
+    fleet.world.volumes[0].pending_deletion = true;
     assert_eq!(fleet.added(), ["h2"]);
 }
 
@@ -160,15 +160,15 @@ fn a_service_follows_the_host_path_that_another_service_writes() {
 }
 
 #[test]
-fn a_volume_that_was_made_for_another_host_is_reported_and_not_taken_over() {
+fn volume_created_for_another_host_is_reported_but_not_adopted() {
     let mut fleet = running(&[]);
-    let mut volumes = crate::has(fleet.hosts[0].clone(), &[7]).left_volumes.unwrap();
-    assert_eq!(left::of_another("shop", "data", &volumes), None);
+    let mut volumes = crate::with_leftovers(fleet.hosts[0].clone(), &[7]).left_volumes.unwrap();
+    assert_eq!(left::from_other_host("shop", "data", &volumes), None);
     volumes[0].host_id = Some(fleet.hosts[1].host.id.clone());
-    assert_eq!(left::of_another("shop", "data", &volumes), volumes.first());
-    assert_eq!(left::of_another("shop", "logs", &volumes), None);
+    assert_eq!(left::from_other_host("shop", "data", &volumes), volumes.first());
+    assert_eq!(left::from_other_host("shop", "logs", &volumes), None);
     fleet.hosts[0].left_volumes = Some(volumes);
-    assert!(matches!(left::left(&fleet.world, "data", &fleet.hosts), left::Left::Nothing));
+    assert!(matches!(left::find_leftover(&fleet.world, "data", &fleet.hosts), left::Leftover::Absent));
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn a_replica_inherits_the_anonymous_volumes_on_its_host_and_writes_them_alone() 
     let mut fleet = running(&["db data:/d"]).with_anonymous(0);
     assert_eq!(desired(&fleet).inherited_volumes, [("/cache".to_owned(), "abc".to_owned())].into());
     assert_eq!(exclusive(&fleet), ["/cache", "/d"]);
-    fleet.world.volumes[1].doomed = true;
+    fleet.world.volumes[1].pending_deletion = true;
     assert_eq!(exclusive(&fleet), ["/d"]);
     assert_eq!(exclusive(&running(&["db"]).with_anonymous(1)), NONE);
     assert_eq!(exclusive(&running(&["db external:/cache"]).with_anonymous(0)), NONE);
@@ -193,7 +193,7 @@ fn a_reported_anonymous_volume_is_recorded_once() {
         (1, false, ("/cache", "abc"), Some("db-1:/cache")),
     ] {
         let mut fleet = running(&["db"]).with_anonymous(host);
-        fleet.world.volumes[0].doomed = doomed;
+        fleet.world.volumes[0].pending_deletion = doomed;
         report(&mut fleet, &[reported]);
         let changes = step(&fleet.world, &fleet.hosts, UnixMillis(1_000)).changes;
         let recorded = changes.iter().find_map(|it| match it {
@@ -209,19 +209,20 @@ fn a_reported_anonymous_volume_is_recorded_once() {
 #[test]
 fn a_running_replica_decides_where_its_anonymous_volumes_are() {
     let mut fleet = running(&["db"]).with_anonymous(1);
-    let home_use_and_mount = |Fleet { world, hosts }: &Fleet| {
+    let volume_state = |Fleet { world, hosts }: &Fleet| {
         let db = &world.services[0];
-        assert_eq!(anonymous::home(world, db, 2), None);
-        let home = hosts.iter().position(|it| Some(&it.host.id) == anonymous::home(world, db, 1));
-        (home, anonymous::in_use(world, db), anonymous::is_mounted(world, &world.volumes[0].spec))
+        assert_eq!(anonymous::volume_host(world, db, 2), None);
+        let volume_host =
+            hosts.iter().position(|it| Some(&it.host.id) == anonymous::volume_host(world, db, 1));
+        (volume_host, anonymous::in_use(world, db), anonymous::is_mounted(world, &world.volumes[0].spec))
     };
-    assert_eq!(home_use_and_mount(&fleet), (Some(1), false, false));
+    assert_eq!(volume_state(&fleet), (Some(1), false, false));
     report(&mut fleet, &[("/cache", "abc")]);
-    assert_eq!(home_use_and_mount(&fleet), (Some(0), true, true));
+    assert_eq!(volume_state(&fleet), (Some(0), true, true));
     report(&mut fleet, &[]);
-    assert_eq!(home_use_and_mount(&fleet), (None, false, false));
+    assert_eq!(volume_state(&fleet), (None, false, false));
     fleet.world.replicas[0].phase = Phase::Removing;
-    assert_eq!(home_use_and_mount(&fleet), (Some(1), true, false));
+    assert_eq!(volume_state(&fleet), (Some(1), true, false));
 }
 
 #[test]

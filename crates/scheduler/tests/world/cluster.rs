@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use host_proto::id::{HostId, NetworkId, ReplicaId, VolumeId};
 use host_proto::{DesiredState, Moment};
 use model::UnixMillis;
-use model::hosting::{Address, HostMode, NetworkPlace, Phase, Replica, VolumePlace};
+use model::hosting::{Address, HostMode, NetworkPlacement, Phase, Replica, VolumePlacement};
 use model::service::Scale;
-use reconcile::report::{CrashWatch, Sight, reports};
-use reconcile::{ContainerState, Seen, TroubleKind};
+use reconcile::report::{CrashLoopDetector, ReportContext, reports};
+use reconcile::{ContainerState, Observed, StepErrorKind};
 use scheduler::failover::{Monitor, Timers};
 use scheduler::{Change, HostView, HostWorld, Presence, desired_state, step};
 
@@ -28,7 +28,7 @@ pub(crate) enum Link {
 struct Machine {
     agent: agent::World,
     link: Link,
-    heard: Option<Moment>,
+    last_seen: Option<Moment>,
     started: BTreeMap<ReplicaId, i64>,
     /// The project version that its last idle pass saw.
     settled: Option<u64>,
@@ -53,8 +53,9 @@ impl Cluster {
         let (mut views, mut machines) = (Vec::new(), Vec::new());
         for number in 0..hosts {
             let mut view = sim.host.clone();
-            (view.host.id, view.host.name) = (HostId::generate(1, [number; 10]), format!("h{number}"));
-            sim.world.networks.push(NetworkPlace {
+            view.host.id = HostId::generate(1, [number; 10]);
+            view.host.name = format!("h{number}");
+            sim.world.networks.push(NetworkPlacement {
                 id: NetworkId::generate(1, [number; 10]),
                 host_id: view.host.id.clone(),
                 subnet: format!("10.208.{number}.0/24").parse().unwrap(),
@@ -64,7 +65,7 @@ impl Cluster {
             machines.push(Machine {
                 agent: agent::World::new(DesiredState::empty("e", 0)),
                 link: Link::Up,
-                heard: None,
+                last_seen: None,
                 started: BTreeMap::new(),
                 settled: None,
                 failing_passes: 0,
@@ -86,7 +87,8 @@ impl Cluster {
 
     pub(crate) fn link(&mut self, host: usize, link: Link) {
         let machine = &mut self.machines[host];
-        (machine.link, machine.settled) = (link, None);
+        machine.link = link;
+        machine.settled = None;
         if link == Link::PoweredOff {
             machine.started.clear();
             for container in machine.agent.containers().iter_mut().filter(|it| it.is_active()) {
@@ -113,7 +115,7 @@ impl Cluster {
             .iter()
             .filter(|it| it.failed_over)
             .for_each(|it| self.monitor.fail_over(it.host.id.clone()));
-        self.machines.iter_mut().for_each(|it| it.heard = None);
+        self.machines.iter_mut().for_each(|it| it.last_seen = None);
     }
 
     pub(crate) fn check_fence(&self, host: usize) -> Result<(), String> {
@@ -129,7 +131,7 @@ impl Cluster {
         let id = &self.sim.world.service(service).unwrap().id;
         let mut running = Vec::new();
         for (host, machine) in self.machines.iter().enumerate() {
-            let Seen::Known(containers) = &machine.agent.actual.containers else { continue };
+            let Observed::Known(containers) = &machine.agent.actual.containers else { continue };
             let active = containers.iter().filter(|it| it.is_active() && it.service_id == *id);
             running.extend(active.map(|it| (host, it.replica_id.clone())));
         }
@@ -144,14 +146,17 @@ impl Cluster {
         let world = &self.sim.world;
         world.deployment.is_none()
             && world.replicas.iter().all(|it| world.is_working(it))
-            && world.services.iter().all(|it| self.running(&it.name).len() == world.wanted(it).count as usize)
+            && world
+                .services
+                .iter()
+                .all(|it| self.running(&it.name).len() == world.desired(it).count as usize)
     }
 
     pub(crate) fn converge(&mut self) {
         for _ in 0..300 {
             self.tick(5);
             if self.is_converged() {
-                return self.sim.assert_at_rest();
+                return self.sim.assert_converged();
             }
         }
         let replicas = self.sim.world.replicas.iter();
@@ -183,14 +188,14 @@ impl Cluster {
         let mut silent = BTreeMap::new();
         for (view, machine) in self.views.iter_mut().zip(&mut self.machines) {
             if machine.link == Link::Up {
-                machine.heard = Some(now);
+                machine.last_seen = Some(now);
             }
-            let since = machine.heard.unwrap_or(self.server_started);
+            let since = machine.last_seen.unwrap_or(self.server_started);
             silent.extend((machine.link != Link::Up).then(|| (view.host.id.clone(), since)));
-            view.presence = match (now.since(since) < Timers::default().offline_after, machine.heard) {
+            view.presence = match (now.since(since) < Timers::default().offline_after, machine.last_seen) {
                 (true, Some(_)) => Presence::Online,
                 (true, None) => Presence::Awaited,
-                (false, _) => Presence::Gone,
+                (false, _) => Presence::Offline,
             };
         }
         self.monitor.tick(now, &silent, self.views.len() - silent.len());
@@ -212,12 +217,12 @@ impl Cluster {
         for spec in &world.releases[&release_id].spec.shared.volumes {
             match world.volumes.iter().find(|it| it.spec.name == spec.name) {
                 Some(place) => assert_eq!(place.host_id, host_id, "a replica left its volume"),
-                None => world.volumes.push(VolumePlace {
+                None => world.volumes.push(VolumePlacement {
                     id: VolumeId::generate(1, random),
                     project_id: world.project.id.clone(),
                     host_id: host_id.clone(),
                     spec: spec.clone(),
-                    doomed: false,
+                    pending_deletion: false,
                     created_at: now,
                 }),
             }
@@ -246,11 +251,11 @@ impl Cluster {
     fn assert_may_retire(&self, id: &ReplicaId) {
         let world = &self.sim.world;
         let replica = world.replica(id).unwrap();
-        let is_needed = replica.number <= world.wanted(world.service_of(replica).unwrap()).count;
+        let is_needed = replica.number <= world.desired(world.service_of(replica).unwrap()).count;
         let mut others =
             world.replicas_of(&replica.service_id).filter(|it| it.number == replica.number && it.id != *id);
-        let succeeded =
-            others.any(|it| it.phase == Phase::Serving || (it.phase == Phase::Preparing && it.is_made()));
+        let succeeded = others
+            .any(|it| it.phase == Phase::Serving || (it.phase == Phase::Preparing && it.has_container()));
         assert!(replica.phase != Phase::Serving || !is_needed || succeeded, "{id} has no successor");
     }
 
@@ -262,7 +267,8 @@ impl Cluster {
             return;
         }
         let fresh = machine.link == Link::Up;
-        (machine.agent.now, machine.agent.fresh) = (now, fresh);
+        machine.agent.now = now;
+        machine.agent.fresh = fresh;
         if fresh {
             machine.agent.desired = desired_state(&HostWorld {
                 host: &view.host,
@@ -279,7 +285,7 @@ impl Cluster {
         if !plan.is_idle() {
             let fails = machine.failing_passes > 0;
             machine.failing_passes = machine.failing_passes.saturating_sub(1);
-            machine.agent.carry_out(plan, &mut |_| fails.then_some(TroubleKind::Retry));
+            machine.agent.execute(plan, &mut |_| fails.then_some(StepErrorKind::Retry));
         }
         let active = machine.agent.containers().iter().filter(|it| it.is_active());
         let active: BTreeSet<_> = active.map(|it| it.replica_id.clone()).collect();
@@ -293,7 +299,7 @@ impl Cluster {
             machine.started.entry(id).or_insert(self.sim.now);
         }
         for service in &world.services {
-            let spec = &world.wanted(service).release.unwrap().spec;
+            let spec = &world.desired(service).release.unwrap().spec;
             let is_exclusive = spec.scale == Scale::Singleton || spec.claims().next().is_some();
             assert!(!is_exclusive || self.running(&service.name).len() <= 1, "{} runs twice", service.name);
         }
@@ -304,15 +310,15 @@ impl Cluster {
 
     fn report(&mut self, host: usize) {
         let Machine { agent, started, .. } = &self.machines[host];
-        let sight = Sight {
+        let inputs = ReportContext {
             desired: Some(&agent.desired),
             actual: &agent.actual,
             plan: &agent.plan(),
-            memory: &agent.memory,
-            crashes: &CrashWatch::default(),
+            retries: &agent.retries,
+            crashes: &CrashLoopDetector::default(),
             now: agent.now,
         };
-        let (reports, now) = (reports(&sight).unwrap(), UnixMillis(self.sim.now));
+        let (reports, now) = (reports(&inputs).unwrap(), UnixMillis(self.sim.now));
         let world = &mut self.sim.world;
         world.replicas.retain_mut(|replica| {
             if replica.host_id != self.views[host].host.id {
@@ -323,7 +329,8 @@ impl Cluster {
             };
             report.started_at = started.get(&replica.id).map(|at| format!("{at:020}"));
             if replica.report.as_ref() != Some(&report) {
-                (replica.report, replica.reported_since) = (Some(report), Some(now));
+                replica.report = Some(report);
+                replica.reported_since = Some(now);
                 world.project.version += 1;
             }
             true

@@ -1,5 +1,5 @@
-//! A user who edits Compose files, on two hosts with foreign containers and volumes: the real plan review, scheduler and
-//! reconciler over in-memory engines. Every container start is checked against what the files said.
+//! Simulates a user editing Compose files on two hosts with foreign containers and volumes. Runs the real plan review,
+//! scheduler and reconciler over in-memory engines, and checks every container start against the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,15 +7,17 @@ use host_proto::id::{HostId, NetworkId, ProjectId, ReplicaId, VolumeId};
 use host_proto::inventory::{ForeignContainer, Storage, StorageMount};
 use host_proto::{DesiredState, Moment};
 use model::UnixMillis;
-use model::hosting::{Address, DeploymentState, NetworkPlace, Phase, ProjectWorld, Replica, VolumePlace};
+use model::hosting::{
+    Address, DeploymentState, NetworkPlacement, Phase, ProjectSnapshot, Replica, VolumePlacement,
+};
 use model::service::{Attachment, Condition, NetworkSpec, Order, VolumeOrigin, VolumeSpec};
-use reconcile::report::{CrashWatch, Sight, reports};
-use reconcile::{Action, Container, TroubleKind};
+use reconcile::report::{CrashLoopDetector, ReportContext, reports};
+use reconcile::{Action, Container, StepErrorKind};
 use scheduler::storage::{Findings, Proposed, review};
 use scheduler::{Change, HostView, HostWorld, desired_state, place, step};
 
 use super::cluster::agent;
-use super::{Sim, Wish, spec};
+use super::{Sim, SpecBuilder, spec};
 
 /// A Compose file.
 #[derive(Debug, Clone, Default)]
@@ -23,7 +25,7 @@ pub(crate) struct File {
     pub(crate) project: String,
     pub(crate) network: String,
     pub(crate) services: Vec<Service>,
-    /// Each key with its `name:`.
+    /// Maps each volume key to its `name:`.
     pub(crate) volumes: BTreeMap<String, Option<String>>,
 }
 
@@ -39,40 +41,40 @@ pub(crate) struct Service {
 }
 
 impl File {
-    fn wishes(&self) -> Vec<(&str, Wish)> {
-        let wish = |(at, service): (usize, &Service)| {
-            let mut wish =
-                service.volumes.iter().fold(spec(&service.image), |wish, key| wish.unknown_volume(key));
-            if service.dependent && at > 0 {
-                wish = wish.after(&self.services[at - 1].name, Condition::Started);
+    fn specs(&self) -> Vec<(&str, SpecBuilder)> {
+        let builder = |(index, service): (usize, &Service)| {
+            let mut builder =
+                service.volumes.iter().fold(spec(&service.image), |builder, key| builder.unknown_volume(key));
+            if service.dependent && index > 0 {
+                builder = builder.depends_on(&self.services[index - 1].name, Condition::Started);
             }
             let volume = |key: &String| VolumeSpec {
                 name: key.clone(),
                 engine_name: self.volumes[key].clone().map(|name| (VolumeOrigin::Named, name)),
                 ..VolumeSpec::default()
             };
-            wish.0.shared.volumes = service.volumes.iter().map(volume).collect();
-            wish.0.shared.networks =
+            builder.0.shared.volumes = service.volumes.iter().map(volume).collect();
+            builder.0.shared.networks =
                 vec![NetworkSpec { name: self.network.clone(), ..NetworkSpec::default() }];
-            wish.0.container.networks = vec![
+            builder.0.container.networks = vec![
                 serde_json::from_value::<Attachment>(serde_json::json!({"network": self.network})).unwrap(),
             ];
-            let order = if service.start_first { Order::StartFirst } else { wish.0.default_order() };
-            wish.order(order)
+            let order = if service.start_first { Order::StartFirst } else { builder.0.default_order() };
+            builder.order(order)
         };
         self.services
             .iter()
             .map(|it| it.name.as_str())
-            .zip(self.services.iter().enumerate().map(wish))
+            .zip(self.services.iter().enumerate().map(builder))
             .collect()
     }
 }
 
-/// Which rules are in force.
+/// The safety rules that are enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rules {
     Both,
-    /// Hosts are not told which mounts are exclusive.
+    /// Exclusive mounts are omitted from the desired state.
     WithoutOneWriter,
     /// Hosts do not report their volumes.
     WithoutInventory,
@@ -85,13 +87,13 @@ pub(crate) struct Editor {
     hosts: Vec<agent::World>,
     now: i64,
     serial: u64,
-    /// How many of the next stops fail.
+    /// Number of upcoming stops that fail.
     pub(crate) slow_stops: u8,
     /// The volumes that hold data, by host.
     data: BTreeSet<(usize, String)>,
-    /// Two services, as `project/service`, that one file gave the same volume; and that volume's name or `project-key`.
+    /// Pairs of services (`project/service`) that share a volume in one file, with the volume's name or `project-key`.
     shared: BTreeSet<(String, String, String)>,
-    /// The volumes that a plan said start empty, as `project-key`.
+    /// Volumes that a plan announced as starting empty, as `project-key`.
     announced: BTreeSet<String>,
     pub(crate) violations: Vec<String>,
 }
@@ -100,7 +102,8 @@ impl Editor {
     pub(crate) fn new(rules: Rules) -> Self {
         let view = |number: u8| {
             let mut view = Sim::new().host;
-            (view.host.id, view.host.name) = (HostId::generate(1, [number; 10]), format!("h{number}"));
+            view.host.id = HostId::generate(1, [number; 10]);
+            view.host.name = format!("h{number}");
             view.host.facts.docker.as_mut().unwrap().host_access = Some(false);
             view
         };
@@ -119,17 +122,17 @@ impl Editor {
         }
     }
 
-    /// Somebody creates a volume with data, unless a host has one of that name.
+    /// Creates a foreign volume with data, unless a host already has one of that name.
     pub(crate) fn foreign_volume(&mut self, host: usize, name: &str) {
         if self.data.iter().all(|(_, it)| it != name)
-            && self.hosts.iter_mut().all(|it| !it.volumes().ours.values().any(|it| it == name))
+            && self.hosts.iter_mut().all(|it| !it.volumes().managed.values().any(|it| it == name))
         {
             self.hosts[host].volumes().foreign.insert(name.to_owned());
             self.data.insert((host, name.to_owned()));
         }
     }
 
-    /// Somebody starts a container on one of the volumes that hold data.
+    /// Starts a foreign container on one of the volumes that hold data.
     pub(crate) fn foreign_container(&mut self, choice: usize) {
         let Some((host, name)) = self.data.iter().nth(choice % self.data.len().max(1)) else { return };
         let mounts = vec![StorageMount { storage: Storage::volume(name, None), ..StorageMount::default() }];
@@ -146,27 +149,32 @@ impl Editor {
         self.hosts.iter_mut().for_each(|it| it.actual.foreign.clear());
     }
 
-    /// Plans a file and deploys it, unless the plan refuses. `stale`: the plan misses other writers, as if they had just started.
+    /// Plans a file and deploys it unless the plan is refused. With `stale`, the plan misses other writers, as if they
+    /// had just started.
     pub(crate) fn deploy(&mut self, file: &File, stale: bool) -> Findings {
         self.tick();
-        let neighbours: Vec<ProjectWorld> = self.projects.values().map(|it| it.world.clone()).collect();
+        let neighbours: Vec<ProjectSnapshot> = self.projects.values().map(|it| it.world.clone()).collect();
         let id = ProjectId::generate(1, self.random());
         let sim = self.projects.entry(file.project.clone()).or_insert_with(|| {
             let mut sim = Sim::new();
-            (sim.world.project.id, sim.world.project.name, sim.world.networks) =
-                (id, file.project.clone(), Vec::new());
+            sim.world.project.id = id;
+            sim.world.project.name = file.project.clone();
+            sim.world.networks = Vec::new();
+
             sim
         });
         let before = sim.world.clone();
         sim.now = self.now;
-        sim.deploy(&file.wishes());
-        let world = ProjectWorld { deployment: before.deployment.clone(), ..sim.world.clone() };
+        sim.deploy(&file.specs());
+        let world = ProjectSnapshot { deployment: before.deployment.clone(), ..sim.world.clone() };
         let (mut proposed, mut unplaced) = (Vec::new(), Vec::new());
         for item in &sim.world.deployment.as_ref().unwrap().items {
             let (service, release) =
                 (world.service(&item.service_name).unwrap(), item.to.as_ref().map(|id| &world.releases[id]));
             let placed = release.map(|it| place(&world, service, it, &self.views, &[]));
-            unplaced.extend(placed.iter().filter(|it| it.host.is_none()).map(scheduler::Placed::why_not));
+            unplaced.extend(
+                placed.iter().filter(|it| it.host.is_none()).map(scheduler::PlacementResult::failure_reason),
+            );
             let host = placed.and_then(|it| it.host);
             proposed.push(Proposed {
                 service,
@@ -178,13 +186,13 @@ impl Editor {
         findings.refusals.retain(|_| !stale);
         findings.refusals.append(&mut unplaced);
         match findings.refusals.is_empty() {
-            true => self.remember(file, &findings),
+            true => self.record_plan(file, &findings),
             false => sim.world = before,
         }
         findings
     }
 
-    fn remember(&mut self, file: &File, findings: &Findings) {
+    fn record_plan(&mut self, file: &File, findings: &Findings) {
         for (key, name) in &file.volumes {
             let private = format!("{}-{key}", file.project);
             if findings
@@ -209,7 +217,7 @@ impl Editor {
         deployment.into_iter().for_each(|it| it.state = DeploymentState::RollingBack);
     }
 
-    /// Runs until no deployment is left, and returns how a project's last one ended.
+    /// Runs until all deployments finish and returns the final state of the project's last one.
     pub(crate) fn settle(&mut self, project: &str) -> Option<DeploymentState> {
         for _ in 0..200 {
             if self.projects.values().all(|it| it.world.deployment.is_none()) {
@@ -225,7 +233,7 @@ impl Editor {
 
     /// The running containers of all hosts, as `host project/service`.
     pub(crate) fn running(&mut self) -> Vec<String> {
-        let of = |(host, agent): (usize, &mut agent::World)| {
+        let on_host = |(host, agent): (usize, &mut agent::World)| {
             agent
                 .containers()
                 .iter()
@@ -233,7 +241,7 @@ impl Editor {
                 .map(|it| format!("h{host} {}", service(it)))
                 .collect::<Vec<_>>()
         };
-        self.hosts.iter_mut().enumerate().flat_map(of).collect()
+        self.hosts.iter_mut().enumerate().flat_map(on_host).collect()
     }
 
     pub(crate) fn tick(&mut self) {
@@ -271,19 +279,19 @@ impl Editor {
             if !world.volumes.iter().any(|it| it.spec.name == spec.name && it.host_id == host_id) {
                 let (id, project_id, host_id) =
                     (VolumeId::generate(1, *random), project_id.clone(), host_id.clone());
-                world.volumes.push(VolumePlace {
+                world.volumes.push(VolumePlacement {
                     id,
                     project_id,
                     host_id,
                     spec: spec.clone(),
-                    doomed: false,
+                    pending_deletion: false,
                     created_at: now,
                 });
             }
         }
-        let is_it = |it: &&NetworkPlace| it.spec == shared.networks[0] && it.host_id == host_id;
-        if !world.networks.iter().any(|it| is_it(&it)) {
-            world.networks.push(NetworkPlace {
+        let is_match = |it: &&NetworkPlacement| it.spec == shared.networks[0] && it.host_id == host_id;
+        if !world.networks.iter().any(|it| is_match(&it)) {
+            world.networks.push(NetworkPlacement {
                 id: NetworkId::generate(1, randoms[0]),
                 project_id: project_id.clone(),
                 host_id: host_id.clone(),
@@ -291,7 +299,7 @@ impl Editor {
                 subnet: format!("10.{}.{}.0/24", 208 + self.serial / 256, self.serial % 256).parse().unwrap(),
             });
         }
-        let network = world.networks.iter().find(is_it).unwrap();
+        let network = world.networks.iter().find(is_match).unwrap();
         let mut free = (network.subnet.first() + 2..)
             .map(|ip| Address { network_id: network.id.clone(), ip: ip.into() });
         let addresses =
@@ -313,11 +321,12 @@ impl Editor {
         });
     }
 
-    /// One reconcile pass of a host, and its report.
+    /// Runs one reconcile pass on a host and applies its report.
     fn pass(&mut self, host: usize) {
         let (agent, view) = (&mut self.hosts[host], &mut self.views[host]);
-        let here = self.projects.values().map(|it| &it.world).filter(|it| it.hosts().contains(&view.host.id));
-        let projects: Vec<ProjectWorld> = here.cloned().collect();
+        let on_host =
+            self.projects.values().map(|it| &it.world).filter(|it| it.hosts().contains(&view.host.id));
+        let projects: Vec<ProjectSnapshot> = on_host.cloned().collect();
         let files = &BTreeMap::new();
         agent.desired = desired_state(&HostWorld {
             host: &view.host,
@@ -334,11 +343,11 @@ impl Editor {
         agent.now = Moment(self.now.cast_unsigned());
         let (before, mut plan) = (agent.containers().clone(), agent.plan());
         if !plan.is_idle() {
-            agent.carry_out(plan, &mut |action| match action {
-                Action::PullImage { image } if image.contains("missing") => Some(TroubleKind::Retry),
+            agent.execute(plan, &mut |action| match action {
+                Action::PullImage { image } if image.contains("missing") => Some(StepErrorKind::Retry),
                 Action::Stop { .. } | Action::Kill { .. } if self.slow_stops > 0 => {
                     self.slow_stops -= 1;
-                    Some(TroubleKind::Retry)
+                    Some(StepErrorKind::Retry)
                 }
                 _ => None,
             });
@@ -346,12 +355,12 @@ impl Editor {
         }
         view.inventory = reconcile::takeover::inventory(&agent.desired, &agent.actual)
             .filter(|_| self.rules != Rules::WithoutInventory);
-        let (desired, crashes) = (Some(&agent.desired), &CrashWatch::default());
-        let reports = reports(&Sight {
+        let (desired, crashes) = (Some(&agent.desired), &CrashLoopDetector::default());
+        let reports = reports(&ReportContext {
             desired,
             actual: &agent.actual,
             plan: &plan,
-            memory: &agent.memory,
+            retries: &agent.retries,
             crashes,
             now: agent.now,
         })
@@ -360,7 +369,8 @@ impl Editor {
             sim.world.replicas.retain_mut(|replica| {
                 let report = reports.iter().find(|it| it.replica_id == replica.id);
                 if report.is_some() && replica.report.as_ref() != report {
-                    (replica.report, replica.reported_since) = (report.cloned(), Some(UnixMillis(self.now)));
+                    replica.report = report.cloned();
+                    replica.reported_since = Some(UnixMillis(self.now));
                 }
                 replica.host_id != view.host.id || report.is_some() || replica.phase != Phase::Removing
             });
@@ -368,10 +378,10 @@ impl Editor {
         self.replay(host, before);
     }
 
-    /// Goes through what a pass did, and checks each start against what was running at that moment.
+    /// Replays the actions of a pass and checks each start against the containers running at that moment.
     fn replay(&mut self, host: usize, mut active: Vec<Container>) {
         active.retain(Container::is_active);
-        for action in std::mem::take(&mut self.hosts[host].done) {
+        for action in std::mem::take(&mut self.hosts[host].executed) {
             match action {
                 Action::Stop { container, .. }
                 | Action::Kill { container }
@@ -398,13 +408,13 @@ impl Editor {
         let key = format!("{}-{}", title.split('/').next().unwrap(), &mount.target[1..]);
         let volume = if name.starts_with("muster-") { &key } else { &name };
         let uses = |mounts: &[StorageMount]| mounts.iter().any(|it| it.storage == mount.storage);
-        let ours = active.iter().filter(|it| uses(&it.mounts)).map(service);
-        let ours =
-            ours.filter(|other| !self.shared.contains(&(title.clone(), other.clone(), volume.clone())));
+        let managed = active.iter().filter(|it| uses(&it.mounts)).map(service);
+        let managed =
+            managed.filter(|other| !self.shared.contains(&(title.clone(), other.clone(), volume.clone())));
         let foreign =
             self.hosts[host].actual.foreign.iter().filter(|it| uses(&it.mounts)).map(|it| it.name.clone());
         self.violations.extend(
-            ours.chain(foreign).map(|other| format!("second writer: {title} beside {other} on {name}")),
+            managed.chain(foreign).map(|other| format!("second writer: {title} beside {other} on {name}")),
         );
         if self.data.insert((host, name.clone()))
             && (!self.announced.contains(&key) || self.data.contains(&(1 - host, name.clone())))

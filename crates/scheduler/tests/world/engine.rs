@@ -1,85 +1,91 @@
-//! The networks of the made-up host, ours and those of others.
+//! Managed and foreign networks of the simulated host.
 
 use std::collections::BTreeMap;
 
 use host_proto::desired::Section;
 use host_proto::id::NetworkId;
-use host_proto::message::{TakenBlock, Taker};
+use host_proto::message::{SubnetUser, UsedSubnet};
 use host_proto::report::{ItemResult, ItemState};
-use model::hosting::{Address, NetworkPlace, Subnet};
-use scheduler::Taken;
-use scheduler::blocks::place_of;
+use model::hosting::{Address, NetworkPlacement, Subnet};
+use scheduler::OccupiedSubnet;
+use scheduler::blocks::usable_network;
 
 use super::Sim;
 
-/// The networks of the made-up engine.
+/// Network state of the simulated engine.
 pub(super) struct Engine {
-    ours: BTreeMap<NetworkId, Subnet>,
+    managed: BTreeMap<NetworkId, Subnet>,
     foreign: Vec<(Subnet, String)>,
-    /// Whether the host says which blocks are taken: an older agent does not.
-    tells: bool,
-    /// It finds that everything overlaps with something.
+    /// Whether the host reports subnets in use. Older agents do not.
+    reports_subnets: bool,
+    /// Rejects every network as overlapping.
     refuses_all: bool,
     refusals: usize,
 }
 
 impl Default for Engine {
     fn default() -> Self {
-        Self { ours: BTreeMap::new(), foreign: Vec::new(), tells: true, refuses_all: false, refusals: 0 }
+        Self {
+            managed: BTreeMap::new(),
+            foreign: Vec::new(),
+            reports_subnets: true,
+            refuses_all: false,
+            refusals: 0,
+        }
     }
 }
 
 impl Engine {
-    /// Whether it has the networks of all these addresses.
+    /// Whether the networks of all these addresses exist.
     pub(super) fn has_all(&self, addresses: &[Address]) -> bool {
-        addresses.iter().all(|it| self.ours.contains_key(&it.network_id))
+        addresses.iter().all(|it| self.managed.contains_key(&it.network_id))
     }
 }
 
 impl Sim {
-    /// Somebody makes a network on the host that is not ours.
+    /// Creates an unmanaged network on the host.
     pub(crate) fn foreign_network(&mut self, block: &str, name: &str) {
         self.engine.foreign.push((block.parse().unwrap(), name.to_owned()));
     }
 
-    /// The host is of a time when agents did not tell what is taken.
-    pub(crate) fn tells_no_blocks(&mut self) {
-        self.engine.tells = false;
+    /// Simulates an older agent that does not report subnets in use.
+    pub(crate) fn disable_subnet_reports(&mut self) {
+        self.engine.reports_subnets = false;
     }
 
-    /// Whatever is asked for, the engine says that it overlaps.
+    /// Makes the engine reject every network as overlapping.
     pub(crate) fn refuses_all_networks(&mut self) {
         self.engine.refuses_all = true;
     }
 
-    /// How often the engine was asked for another network and said no.
+    /// Number of network creations that the engine rejected.
     pub(crate) fn refusals(&self) -> usize {
         self.engine.refusals
     }
 
-    /// The blocks of our networks that the engine has.
-    pub(crate) fn blocks(&self) -> Vec<String> {
-        self.engine.ours.values().map(ToString::to_string).collect()
+    /// Subnets of the managed networks on the engine.
+    pub(crate) fn subnets(&self) -> Vec<String> {
+        self.engine.managed.values().map(ToString::to_string).collect()
     }
 
-    /// The engine makes the networks that it is told to, unless they overlap with others; the host says how that went.
-    pub(super) fn network(&mut self) {
-        let wanted = self.desired().networks;
-        self.engine.ours.retain(|id, _| wanted.iter().any(|it| it.id == *id));
+    /// Creates the desired networks unless they overlap with others, and reports the results.
+    pub(super) fn reconcile_networks(&mut self) {
+        let desired = self.desired().networks;
+        self.engine.managed.retain(|id, _| desired.iter().any(|it| it.id == *id));
         self.host.items.retain(|it| it.section != Section::Networks);
-        for network in wanted {
+        for network in desired {
             let block: Subnet = network.subnet.parse().unwrap();
-            if self.engine.ours.contains_key(&network.id) {
+            if self.engine.managed.contains_key(&network.id) {
                 continue;
             }
             let same = self.engine.foreign.iter().any(|(it, _)| *it == block);
-            let why = if same {
+            let reason = if same {
                 format!("failed to allocate gateway ({}): Address already in use", network.gateway)
             } else {
                 "Pool overlaps with other one on this address space".to_owned()
             };
             if !self.engine.refuses_all && !self.engine.foreign.iter().any(|(it, _)| it.overlaps(block)) {
-                self.engine.ours.insert(network.id, block);
+                self.engine.managed.insert(network.id, block);
                 continue;
             }
             self.engine.refusals += 1;
@@ -88,31 +94,32 @@ impl Sim {
                 id: network.id.to_string(),
                 name: format!("network {}", network.name),
                 state: ItemState::Failed,
-                error: Some(format!("create network: {why}")),
+                error: Some(format!("create network: {reason}")),
                 attempts: 1,
                 retry_in_ms: None,
             });
         }
-        if self.engine.tells {
-            let told = self.engine.foreign.iter().map(|(block, name)| TakenBlock {
-                by: Taker::Network,
+        if self.engine.reports_subnets {
+            let in_use = self.engine.foreign.iter().map(|(block, name)| UsedSubnet {
+                by: SubnetUser::Network,
                 block: block.to_string(),
                 name: name.clone(),
             });
-            self.host.blocks.taken = Taken::of(&told.collect::<Vec<_>>());
+            self.host.blocks.taken = OccupiedSubnet::from_report(&in_use.collect::<Vec<_>>());
         }
     }
 
-    /// The place of the network on the host, as the control plane gives it.
-    pub(super) fn place(&mut self) -> NetworkPlace {
+    /// Allocates the network on the host as the control plane would.
+    pub(super) fn place_network(&mut self) -> NetworkPlacement {
         let spec = self.world.project.networks[0].clone();
-        if let Some(place) = place_of(&self.world, &self.host, &spec.name) {
+        if let Some(place) = usable_network(&self.world, &self.host, &spec.name) {
             return place.clone();
         }
         let subnet = self.host.blocks.next().unwrap();
         let (ms, random) = self.random();
         let (project_id, host_id) = (self.world.project.id.clone(), self.host.host.id.clone());
-        let place = NetworkPlace { id: NetworkId::generate(ms, random), project_id, host_id, spec, subnet };
+        let place =
+            NetworkPlacement { id: NetworkId::generate(ms, random), project_id, host_id, spec, subnet };
         self.world.networks = vec![place.clone()];
         place
     }

@@ -1,4 +1,5 @@
-//! A made-up host with a virtual clock, and the control plane's part in it: decisions are written down as the store would.
+//! A simulated host and control plane on a virtual clock. Scheduler decisions are applied as the store would apply
+//! them.
 
 pub(crate) mod canary;
 pub(crate) mod cluster;
@@ -18,18 +19,18 @@ use host_proto::report::{HealthState, ItemResult, ItemState, ReplicaReport, Repl
 use model::UnixMillis;
 use model::hosting::{
     Address, Deployment, DeploymentId, DeploymentItem, DeploymentState, Host, HostMode, ItemOutcome,
-    NetworkPlace, Phase, Project, ProjectWorld, Release, Replica, Service,
+    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service,
 };
 
-use scheduler::{Blocks, Change, HostView, HostWorld, Presence, desired_state, step};
+use scheduler::{Change, HostSubnets, HostView, HostWorld, Presence, desired_state, step};
 
 use self::engine::Engine;
-pub(crate) use self::wish::{Wish, spec};
+pub(crate) use self::wish::{SpecBuilder, spec};
 use self::wish::{mount, network};
 
-/// What becomes of containers of an image.
+/// How containers of an image behave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Behavior {
     NoImage,
     NeverHealthy,
     Unhealthy,
@@ -37,7 +38,7 @@ pub(crate) enum Fate {
     Silent,
     /// Runs for 90 s, then exits with this code.
     Job(i64),
-    /// Works once its image is there, after five minutes.
+    /// Starts normally after a five-minute image pull.
     SlowPull,
     /// Exits with code 3 after six seconds, and is restarted at once if `restarted`.
     CrashesLate {
@@ -45,23 +46,23 @@ pub(crate) enum Fate {
     },
 }
 
-impl Fate {
-    pub(crate) fn of(number: u8) -> Option<Self> {
+impl Behavior {
+    pub(crate) fn from_index(number: u8) -> Option<Self> {
         [Self::NoImage, Self::NeverHealthy, Self::Unhealthy, Self::Exits].get(usize::from(number)).copied()
     }
 }
 
-type Watch = Box<dyn Fn(&Sim)>;
+type Observer = Box<dyn Fn(&Sim)>;
 
 pub(crate) struct Sim {
     now: i64,
     next: u8,
-    world: ProjectWorld,
+    world: ProjectSnapshot,
     host: HostView,
-    fates: BTreeMap<String, Fate>,
-    watch: Option<Watch>,
+    behaviors: BTreeMap<String, Behavior>,
+    observer: Option<Observer>,
     last: Option<Deployment>,
-    answers: bool,
+    acknowledges: bool,
     engine: Engine,
     pub(crate) traffic: canary::Traffic,
 }
@@ -91,7 +92,7 @@ impl Sim {
         };
         let project_id = ProjectId::generate(1, [1; 10]);
         let network = network(false);
-        let world = ProjectWorld {
+        let world = ProjectSnapshot {
             project: Project {
                 id: project_id.clone(),
                 name: "shop".to_owned(),
@@ -104,7 +105,7 @@ impl Sim {
             releases: BTreeMap::new(),
             replicas: Vec::new(),
             jobs: Vec::new(),
-            networks: vec![NetworkPlace {
+            networks: vec![NetworkPlacement {
                 id: NetworkId::generate(1, [1; 10]),
                 project_id,
                 host_id: id,
@@ -128,9 +129,9 @@ impl Sim {
             left_volumes: None,
             inventory: None,
             items: Vec::new(),
-            blocks: Blocks::new("10.208.0.0/20".parse().unwrap()),
+            blocks: HostSubnets::new("10.208.0.0/20".parse().unwrap()),
             routes: scheduler::Routes::new(),
-            closed: scheduler::Closed::new(),
+            isolated: scheduler::IsolatedNetworks::new(),
             drained: scheduler::Drained::new(),
         };
         Self {
@@ -138,48 +139,48 @@ impl Sim {
             next: 0,
             world,
             host,
-            fates: BTreeMap::new(),
-            watch: None,
+            behaviors: BTreeMap::new(),
+            observer: None,
             last: None,
-            answers: true,
+            acknowledges: true,
             engine: Engine::default(),
             traffic: canary::Traffic::default(),
         }
     }
 
-    /// A host that is not online says nothing, and nothing reaches it.
+    /// A host that is not online neither sends reports nor receives state.
     pub(crate) fn presence(&mut self, presence: Presence) {
         self.host.presence = presence;
     }
 
-    /// The host's agent answers, and its engine does not.
+    /// Simulates a connected host agent whose engine is unreachable.
     pub(crate) fn engine_down(&mut self, is_down: bool) {
         self.host.engine_down = is_down;
     }
 
-    /// From now on the host removes nothing, as after a restore.
+    /// Stops the host from removing anything, as after a restore.
     pub(crate) fn adopting(&mut self) {
         self.host.host.adopting = true;
     }
 
-    /// Runs until the deployment is over, whatever its host still has to do.
+    /// Runs until the deployment ends, without waiting for the host to converge.
     pub(crate) fn end(&mut self) {
         self.run_until(|sim| sim.world.deployment.is_none());
-        self.watch = None;
+        self.observer = None;
     }
 
-    /// Whether the host says that it has applied what it was told.
-    pub(crate) fn answers(&mut self, answers: bool) {
-        self.answers = answers;
+    /// Sets whether the host acknowledges its desired state.
+    pub(crate) fn acknowledges(&mut self, answers: bool) {
+        self.acknowledges = answers;
     }
 
-    /// Where the routes lead that the host said are applied.
+    /// The routes that the host reported as applied.
     pub(crate) fn applied_routes(&self) -> scheduler::Routes {
         self.host.routes.clone()
     }
 
-    /// Whether a port of the host is to lead to anybody.
-    pub(crate) fn leads(&self, port: u16) -> bool {
+    /// Whether the desired route of a host port has any upstream.
+    pub(crate) fn has_upstreams(&self, port: u16) -> bool {
         let routes = self.desired().routes;
         routes.iter().any(|route| route.listen_port == Some(port) && !route.upstreams.is_empty())
     }
@@ -188,11 +189,11 @@ impl Sim {
         self.now
     }
 
-    /// From now on the host says of each of these ports that it cannot be opened.
-    pub(crate) fn taken(&mut self, port: u16) {
+    /// Makes the host report that this port is already in use.
+    pub(crate) fn occupy_port(&mut self, port: u16) {
         let routes = self.desired().routes;
-        let mine = routes.into_iter().filter(|route| route.listen_port == Some(port));
-        self.host.items = mine
+        let on_port = routes.into_iter().filter(|route| route.listen_port == Some(port));
+        self.host.items = on_port
             .map(|route| ItemResult {
                 section: Section::Routes,
                 id: route.id.to_string(),
@@ -205,13 +206,13 @@ impl Sim {
             .collect();
     }
 
-    pub(crate) fn fate(&mut self, image: &str, fate: Fate) {
-        self.fates.insert(image.to_owned(), fate);
+    pub(crate) fn set_behavior(&mut self, image: &str, fate: Behavior) {
+        self.behaviors.insert(image.to_owned(), fate);
     }
 
-    /// Looked at after every step of the next deployment.
+    /// Sets a callback that runs after every step of the next deployment.
     pub(crate) fn watch(&mut self, watch: impl Fn(&Self) + 'static) {
-        self.watch = Some(Box::new(watch));
+        self.observer = Some(Box::new(watch));
     }
 
     fn random(&mut self) -> (u64, [u8; 10]) {
@@ -219,10 +220,10 @@ impl Sim {
         (u64::try_from(self.now).unwrap() * 256 + u64::from(self.next), [self.next; 10])
     }
 
-    pub(crate) fn deploy(&mut self, wish: &[(&str, Wish)]) {
-        self.watch = None;
+    pub(crate) fn deploy(&mut self, specs: &[(&str, SpecBuilder)]) {
+        self.observer = None;
         let mut items = Vec::new();
-        for (name, Wish(spec)) in wish {
+        for (name, SpecBuilder(spec)) in specs {
             if self.world.service(name).is_none() {
                 let (ms, random) = self.random();
                 let id = ServiceId::generate(ms, random);
@@ -261,8 +262,8 @@ impl Sim {
             self.world.releases.insert(release.id.clone(), release);
         }
         for service in &self.world.services {
-            let is_there = service.current.is_some() || self.world.replicas_of(&service.id).next().is_some();
-            if is_there && !wish.iter().any(|(name, _)| *name == service.name) {
+            let exists = service.current.is_some() || self.world.replicas_of(&service.id).next().is_some();
+            if exists && !specs.iter().any(|(name, _)| *name == service.name) {
                 let from = service.current.clone();
                 items.push(DeploymentItem {
                     service_id: service.id.clone(),
@@ -287,51 +288,56 @@ impl Sim {
         });
     }
 
-    /// What each service runs or is to run, as a wish.
-    pub(crate) fn current(&self) -> Vec<(&'static str, Wish)> {
+    /// The current specification of each service.
+    pub(crate) fn current(&self) -> Vec<(&'static str, SpecBuilder)> {
         let named = |name: &str| ["a", "b", "c"].into_iter().find(|it| *it == name).unwrap();
         let release = |service: &Service| {
             let id = service.current.as_ref()?;
-            Some((named(&service.name), Wish(self.world.releases[id].spec.clone())))
+            Some((named(&service.name), SpecBuilder(self.world.releases[id].spec.clone())))
         };
         self.world.services.iter().filter_map(release).collect()
     }
 
-    /// What is decided when all hosts are looked at; the same as when only those are that the project is on, unless that
-    /// says that they are not enough.
-    fn decided(&self) -> scheduler::Step {
+    /// Steps the scheduler over all hosts. Asserts that the project's own hosts give the same result, unless that step
+    /// asks for more hosts.
+    fn decide(&self) -> scheduler::Step {
         let now = UnixMillis(self.now);
         let mut other = self.host.clone();
         other.host.id = HostId::generate(1, [2; 10]);
-        (other.host.name, other.presence) = ("h2".to_owned(), Presence::Gone);
+        other.host.name = "h2".to_owned();
+        other.presence = Presence::Offline;
         let all = [self.host.clone(), other];
-        let at_home = |view: &&HostView| self.world.hosts().contains(&view.host.id);
-        let home: Vec<HostView> = all.iter().filter(at_home).cloned().collect();
-        let (near, far) = (step(&self.world, &home, now), step(&self.world, &all, now));
-        assert!(near.looks_further || near == far, "{near:?} is not {far:?}");
-        far
+        let hosts_project = |view: &&HostView| self.world.hosts().contains(&view.host.id);
+        let project_hosts: Vec<HostView> = all.iter().filter(hosts_project).cloned().collect();
+        let (with_project_hosts, with_all_hosts) =
+            (step(&self.world, &project_hosts, now), step(&self.world, &all, now));
+        assert!(
+            with_project_hosts.needs_all_hosts || with_project_hosts == with_all_hosts,
+            "{with_project_hosts:?} is not {with_all_hosts:?}"
+        );
+        with_all_hosts
     }
 
-    /// One look of the controller, and a little time for the host.
+    /// Runs one controller pass and advances the host by 250 ms.
     fn tick(&mut self) {
         for _ in 0..16 {
-            self.host.blocks.ours = self.world.networks.iter().map(|it| it.subnet).collect();
-            let mut decided = self.decided();
-            scheduler::canary::advance(&mut decided, &self.world, UnixMillis(self.now), |id| {
+            self.host.blocks.managed = self.world.networks.iter().map(|it| it.subnet).collect();
+            let mut decision = self.decide();
+            scheduler::canary::advance(&mut decision, &self.world, UnixMillis(self.now), |id| {
                 self.traffic.of(id)
             });
-            if decided.changes.is_empty() {
+            if decision.changes.is_empty() {
                 break;
             }
-            decided.changes.into_iter().for_each(|change| self.apply(change));
-            if let Some(watch) = &self.watch {
+            decision.changes.into_iter().for_each(|change| self.apply(change));
+            if let Some(watch) = &self.observer {
                 watch(self);
             }
         }
         self.now += 250;
         self.serve();
-        self.live();
-        if let Some(watch) = &self.watch {
+        self.advance_containers();
+        if let Some(watch) = &self.observer {
             watch(self);
         }
     }
@@ -341,7 +347,7 @@ impl Sim {
         match change {
             Change::Add { service_id, release_id, number, host_id, phase } => {
                 let (ms, random) = self.random();
-                let place = self.place();
+                let place = self.place_network();
                 let [a, b, c, _] = place.subnet.base.octets();
                 self.world.replicas.push(Replica {
                     id: ReplicaId::generate(ms, random),
@@ -361,16 +367,17 @@ impl Sim {
                 let replica = self.world.replicas.iter_mut().find(|it| it.id == replica_id).unwrap();
                 assert!(phase > replica.phase, "a phase goes back");
                 if phase == Phase::Starting {
-                    // Its container was made and starts now.
+                    // The container already exists and starts now.
                     replica.created_at = now;
                 }
-                (replica.phase, replica.phase_since) = (phase, now);
+                replica.phase = phase;
+                replica.phase_since = now;
             }
             Change::Adopt { replica_id, release_id } => {
                 self.world.replicas.iter_mut().find(|it| it.id == replica_id).unwrap().release_id =
                     release_id;
             }
-            Change::Leave { network_id, .. } => {
+            Change::ReleaseSubnet { network_id, .. } => {
                 let left = self.world.networks.iter().find(|it| it.id == network_id).unwrap();
                 self.host.blocks.refused.push(left.subnet);
                 self.world.networks.retain(|it| it.id != network_id);
@@ -397,79 +404,82 @@ impl Sim {
                         service.current.clone_from(&item.to);
                     }
                 }
-                if state.is_over() {
+                if state.is_finished() {
                     self.last = self.world.deployment.take();
                 }
             }
         }
     }
 
-    /// Containers become what they become.
-    fn live(&mut self) {
+    /// Advances container states and reports them.
+    fn advance_containers(&mut self) {
         if self.host.presence != Presence::Online || self.host.engine_down {
             return;
         }
-        if self.answers {
+        if self.acknowledges {
             self.host.routes = scheduler::desired::routes_of(&self.desired());
-            self.host.closed = scheduler::desired::closed_of(&self.desired());
+            self.host.isolated = scheduler::desired::internal_networks(&self.desired());
             let now = UnixMillis(self.now);
             let drains = self.world.replicas.iter().filter(|it| it.phase == Phase::Draining);
             self.host.drained = drains
                 .map(|it| (it.id.clone(), self.host.drained.get(&it.id).copied().unwrap_or(now)))
                 .collect();
         }
-        self.network();
+        self.reconcile_networks();
         let (now, adopting) = (self.now, self.host.host.adopting);
-        let (releases, fates, networks) = (&self.world.releases, &self.fates, &self.engine);
+        let (releases, behaviors, networks) = (&self.world.releases, &self.behaviors, &self.engine);
         for replica in &mut self.world.replicas {
             let release = &releases[&replica.release_id];
-            let fate = fates.get(&release.spec.container.image.short()).copied();
+            let behavior = behaviors.get(&release.spec.container.image.short()).copied();
             let age = now - replica.created_at.0;
-            let (fate, age) = if fate == Some(Fate::SlowPull) { (None, age - 300_000) } else { (fate, age) };
-            let checked = release.spec.container.health.is_some();
-            let stands = networks.has_all(&replica.addresses);
-            let fate = if stands || replica.is_made() { fate } else { Some(Fate::NoImage) };
-            let state = match (replica.phase, fate) {
+            let (behavior, age) =
+                if behavior == Some(Behavior::SlowPull) { (None, age - 300_000) } else { (behavior, age) };
+            let has_health_check = release.spec.container.health.is_some();
+            let has_networks = networks.has_all(&replica.addresses);
+            let behavior =
+                if has_networks || replica.has_container() { behavior } else { Some(Behavior::NoImage) };
+            let state = match (replica.phase, behavior) {
                 (Phase::Removing, _) if now - replica.phase_since.0 > 500 && !adopting => {
                     (ReplicaState::Removed, HealthState::None, 0)
                 }
-                (_, Some(Fate::Silent | Fate::SlowPull)) => continue,
-                (_, Some(Fate::NoImage)) => (ReplicaState::Failed, HealthState::None, 0),
+                (_, Some(Behavior::Silent | Behavior::SlowPull)) => continue,
+                (_, Some(Behavior::NoImage)) => (ReplicaState::Failed, HealthState::None, 0),
                 (Phase::Preparing, _) => (ReplicaState::Creating, HealthState::None, 0),
-                (_, Some(Fate::Job(_))) if age < 90_000 => (ReplicaState::Running, HealthState::None, 0),
-                (_, Some(Fate::Job(_))) => (ReplicaState::Exited, HealthState::None, 0),
-                (_, Some(Fate::Exits)) => {
+                (_, Some(Behavior::Job(_))) if age < 90_000 => (ReplicaState::Running, HealthState::None, 0),
+                (_, Some(Behavior::Job(_))) => (ReplicaState::Exited, HealthState::None, 0),
+                (_, Some(Behavior::Exits)) => {
                     (ReplicaState::Restarting, HealthState::None, u64::try_from(age / 1000).unwrap())
                 }
-                (_, Some(Fate::CrashesLate { restarted })) if restarted || age < 6000 => {
+                (_, Some(Behavior::CrashesLate { restarted })) if restarted || age < 6000 => {
                     (ReplicaState::Running, HealthState::None, u64::try_from(age / 6000).unwrap())
                 }
-                (_, Some(Fate::CrashesLate { .. })) => (ReplicaState::Exited, HealthState::None, 0),
-                (_, Some(Fate::NeverHealthy)) => (ReplicaState::Running, HealthState::Starting, 0),
-                (_, Some(Fate::Unhealthy)) if age > 3000 => {
+                (_, Some(Behavior::CrashesLate { .. })) => (ReplicaState::Exited, HealthState::None, 0),
+                (_, Some(Behavior::NeverHealthy)) => (ReplicaState::Running, HealthState::Starting, 0),
+                (_, Some(Behavior::Unhealthy)) if age > 3000 => {
                     (ReplicaState::Unhealthy, HealthState::Unhealthy, 0)
                 }
-                (_, Some(Fate::Unhealthy)) => (ReplicaState::Running, HealthState::Starting, 0),
+                (_, Some(Behavior::Unhealthy)) => (ReplicaState::Running, HealthState::Starting, 0),
                 (_, None) if age < 500 => (ReplicaState::Creating, HealthState::None, 0),
-                (_, None) if !checked => (ReplicaState::Running, HealthState::None, 0),
+                (_, None) if !has_health_check => (ReplicaState::Running, HealthState::None, 0),
                 (_, None) if age < 2000 => (ReplicaState::Running, HealthState::Starting, 0),
                 (_, None) => (ReplicaState::Running, HealthState::Healthy, 0),
             };
-            let made = replica.is_made() || (fate != Some(Fate::NoImage) && age >= 500);
+            let created = replica.has_container() || (behavior != Some(Behavior::NoImage) && age >= 500);
             let ids = (replica.id.clone(), replica.service_id.clone(), replica.release_id.clone());
             let report = ReplicaReport {
-                container_id: made.then(|| replica.id.to_string()),
+                container_id: created.then(|| replica.id.to_string()),
                 health: state.1,
                 restarts: state.2,
-                exit_code: match fate {
-                    Some(Fate::Job(code)) => Some(code),
-                    Some(Fate::CrashesLate { .. }) => Some(3),
+                exit_code: match behavior {
+                    Some(Behavior::Job(code)) => Some(code),
+                    Some(Behavior::CrashesLate { .. }) => Some(3),
                     _ => None,
                 },
-                ..ReplicaReport::of(ids, "", state.0)
+                ..ReplicaReport::new(ids, "", state.0)
             };
             if replica.report.as_ref() != Some(&report) {
-                (replica.report, replica.reported_since) = (Some(report), Some(UnixMillis(now)));
+                replica.report = Some(report);
+                replica.reported_since = Some(UnixMillis(now));
             }
         }
     }
@@ -490,7 +500,7 @@ impl Sim {
 
     pub(crate) fn finish(&mut self) {
         self.run_until(|sim| sim.world.deployment.is_none());
-        self.watch = None;
+        self.observer = None;
         self.run_until(|sim| sim.world.replicas.iter().all(|it| it.phase == Phase::Serving));
         self.steps(40);
     }
@@ -503,47 +513,52 @@ impl Sim {
         self.last.as_ref().unwrap().reason.clone().unwrap_or_default()
     }
 
-    fn of(&self, service: &str) -> impl Iterator<Item = &Replica> {
+    fn replicas_of(&self, service: &str) -> impl Iterator<Item = &Replica> {
         let id = self.world.service(service).map(|it| it.id.clone());
         self.world.replicas.iter().filter(move |it| Some(&it.service_id) == id.as_ref())
     }
 
-    /// Replicas with a container that runs or is to run, whatever their phase.
+    /// Counts replicas whose container is running or should be.
     pub(crate) fn count(&self, service: &str) -> usize {
-        let rests = |it: &Replica| it.phase == Phase::Preparing;
-        self.of(service).filter(|it| it.state() != ReplicaState::Removed && !rests(it)).count()
+        let is_preparing = |it: &Replica| it.phase == Phase::Preparing;
+        self.replicas_of(service)
+            .filter(|it| it.state() != ReplicaState::Removed && !is_preparing(it))
+            .count()
     }
 
-    /// Replicas of an image with a container, whatever that does.
-    pub(crate) fn made(&self, service: &str, image: &str) -> usize {
-        let its = |it: &&Replica| self.world.releases[&it.release_id].spec.container.image.short() == image;
-        self.of(service).filter(its).filter(|it| it.is_made()).count()
+    /// Counts replicas of an image that have a container in any state.
+    pub(crate) fn created(&self, service: &str, image: &str) -> usize {
+        let has_image =
+            |it: &&Replica| self.world.releases[&it.release_id].spec.container.image.short() == image;
+        self.replicas_of(service).filter(has_image).filter(|it| it.has_container()).count()
     }
 
     pub(crate) fn serving(&self, service: &str) -> usize {
-        self.of(service).filter(|it| it.phase == Phase::Serving && it.is_ready()).count()
+        self.replicas_of(service).filter(|it| it.phase == Phase::Serving && it.is_ready()).count()
     }
 
     pub(crate) fn ids(&self, service: &str) -> Vec<ReplicaId> {
-        self.of(service).map(|it| it.id.clone()).collect()
+        self.replicas_of(service).map(|it| it.id.clone()).collect()
     }
 
     pub(crate) fn images(&self, service: &str) -> Vec<String> {
-        self.of(service).map(|it| self.world.releases[&it.release_id].spec.container.image.short()).collect()
+        self.replicas_of(service)
+            .map(|it| self.world.releases[&it.release_id].spec.container.image.short())
+            .collect()
     }
 
     /// The images of replicas in a phase.
     pub(crate) fn images_in(&self, service: &str, phase: Phase) -> Vec<String> {
         let image = |it: &Replica| self.world.releases[&it.release_id].spec.container.image.short();
-        self.of(service).filter(|it| it.phase == phase).map(image).collect()
+        self.replicas_of(service).filter(|it| it.phase == phase).map(image).collect()
     }
 
     pub(crate) fn is_deploying(&self) -> bool {
         self.world.deployment.is_some()
     }
 
-    /// From now on what runs says that it mounts a volume that has no place.
-    pub(crate) fn wants_volume(&mut self, service: &str, volume: &str) {
+    /// Adds a mount of an unplaced volume to the service's releases.
+    pub(crate) fn mount_unplaced_volume(&mut self, service: &str, volume: &str) {
         let id = self.world.service(service).unwrap().id.clone();
         for release in self.world.releases.values_mut().filter(|it| it.service_id == id) {
             release.spec.container.mounts.push(mount(volume));
@@ -570,14 +585,14 @@ impl Sim {
         })
     }
 
-    pub(crate) fn assert_at_rest(&self) {
+    pub(crate) fn assert_converged(&self) {
         for service in &self.world.services {
             let release = service.current.as_ref().map(|id| &self.world.releases[id]);
-            let wanted = release.map_or(0, |it| it.spec.scale.count());
-            assert_eq!(self.of(&service.name).count(), wanted as usize, "{}", service.name);
-            for replica in self.of(&service.name) {
-                let its = &self.world.releases[&replica.release_id];
-                assert_eq!(Some(&its.container_hash), release.map(|it| &it.container_hash));
+            let expected = release.map_or(0, |it| it.spec.scale.count());
+            assert_eq!(self.replicas_of(&service.name).count(), expected as usize, "{}", service.name);
+            for replica in self.replicas_of(&service.name) {
+                let actual = &self.world.releases[&replica.release_id];
+                assert_eq!(Some(&actual.container_hash), release.map(|it| &it.container_hash));
             }
         }
     }

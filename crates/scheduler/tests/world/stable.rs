@@ -6,11 +6,11 @@ use std::net::Ipv4Addr;
 use model::UnixMillis;
 use scheduler::stable::{assign, may_be_held_directly};
 
-use super::{Sim, Wish, spec};
+use super::{Sim, SpecBuilder, spec};
 
-/// Deploys, then assigns addresses as the controller does. `taken` are those of other containers.
-fn deploy(sim: &mut Sim, wish: &[(&str, Wish)], taken: &[Ipv4Addr]) -> Vec<Ipv4Addr> {
-    sim.deploy(wish);
+/// Deploys, then assigns addresses as the controller does. `taken` holds the addresses of other containers.
+fn deploy(sim: &mut Sim, specs: &[(&str, SpecBuilder)], taken: &[Ipv4Addr]) -> Vec<Ipv4Addr> {
+    sim.deploy(specs);
     sim.finish();
     let own = sim.world.replicas.iter().flat_map(|it| &it.addresses).map(|it| it.ip);
     let used: BTreeSet<_> = own.chain(taken.iter().copied()).collect();
@@ -20,9 +20,9 @@ fn deploy(sim: &mut Sim, wish: &[(&str, Wish)], taken: &[Ipv4Addr]) -> Vec<Ipv4A
 }
 
 #[test]
-fn addresses_outlive_replicas_and_lead_to_those_that_remain() {
+fn addresses_outlive_replicas_and_route_to_remaining_ones() {
     let mut sim = Sim::new();
-    let first = deploy(&mut sim, &[("web", spec("web:1").times(20))], &[]);
+    let first = deploy(&mut sim, &[("web", spec("web:1").replicas(20))], &[]);
     assert_eq!(first.len(), 16);
     assert_eq!(deploy(&mut sim, &[("web", spec("web:2"))], &[]), first);
     let state = sim.desired();
@@ -40,7 +40,7 @@ fn a_renamed_service_does_not_inherit_an_address_and_a_container_may_take_one() 
 }
 
 #[test]
-fn a_client_from_before_stable_addresses_may_hold_a_replicas_own_until_it_is_replaced() {
+fn legacy_client_may_hold_replica_address_until_replaced() {
     let mut sim = Sim::new();
     let is_held = |sim: &Sim| {
         let release = sim.world.service("api").unwrap().current.as_ref().unwrap();

@@ -2,11 +2,11 @@
 
 use model::service::{
     Check, Condition, ContainerSpec, DEFAULT_NETWORK, Dependency, FORMAT, Health, Mount, MountSource,
-    NetworkSpec, Order, Placement, Port, Protocol, Scale, ServiceSpec, Shared, Update,
+    NetworkSpec, Order, Placement, Port, Protocol, Scale, ServiceSpec, SharedResources, Update,
 };
 
-pub(crate) fn spec(image: &str) -> Wish {
-    Wish(ServiceSpec {
+pub(crate) fn spec(image: &str) -> SpecBuilder {
+    SpecBuilder(ServiceSpec {
         format: FORMAT,
         container: ContainerSpec::new(image.parse().unwrap()),
         scale: Scale::Replicas { count: 1 },
@@ -14,7 +14,7 @@ pub(crate) fn spec(image: &str) -> Wish {
         update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
         ports: Vec::new(),
         depends_on: Vec::new(),
-        shared: Shared { networks: vec![network(false)], volumes: Vec::new() },
+        shared: SharedResources { networks: vec![network(false)], volumes: Vec::new() },
         host_access: false,
         image_pins: Default::default(),
         jobs: Default::default(),
@@ -35,9 +35,9 @@ pub(super) fn mount(volume: &str) -> Mount {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Wish(pub(super) ServiceSpec);
+pub(crate) struct SpecBuilder(pub(super) ServiceSpec);
 
-impl Wish {
+impl SpecBuilder {
     pub(crate) fn singleton(mut self) -> Self {
         self.0.scale = Scale::Singleton;
         self.order(Order::StopFirst)
@@ -66,7 +66,7 @@ impl Wish {
         self.unknown_volume(name).order(Order::StopFirst)
     }
 
-    pub(crate) fn times(mut self, count: u32) -> Self {
+    pub(crate) fn replicas(mut self, count: u32) -> Self {
         self.0.scale = Scale::Replicas { count };
         self
     }
@@ -76,30 +76,31 @@ impl Wish {
         self
     }
 
-    /// Nothing outside of its network is reached from it.
+    /// Attaches the service to an internal network with no outside access.
     pub(crate) fn internal(mut self) -> Self {
         self.0.shared.networks = vec![network(true)];
         self
     }
 
-    /// It mounts a volume, and does not say what that is.
+    /// Mounts a volume without declaring it.
     pub(crate) fn unknown_volume(mut self, name: &str) -> Self {
         self.0.container.mounts.push(mount(name));
         self
     }
 
     pub(crate) fn one_shot(mut self) -> Self {
-        (self.0.one_shot, self.0.container.restart) = (true, model::service::Restart::Never);
+        self.0.one_shot = true;
+        self.0.container.restart = model::service::Restart::Never;
         self
     }
 
-    pub(crate) fn checked(mut self) -> Self {
+    pub(crate) fn with_health_check(mut self) -> Self {
         let check = Check::Exec { command: vec!["true".to_owned()] };
         self.0.container.health = Some(Health { interval_ms: 1000, timeout_ms: 1000, ..Health::new(check) });
         self
     }
 
-    pub(crate) fn after(mut self, service: &str, condition: Condition) -> Self {
+    pub(crate) fn depends_on(mut self, service: &str, condition: Condition) -> Self {
         self.0.depends_on.push(Dependency { service: service.to_owned(), condition });
         self
     }

@@ -147,8 +147,8 @@ async fn save(
     let (name, kind) = (channel.name.clone(), channel.settings.kind);
     let (mut sealed, mut secret) = (None, None);
     if let Some(destination) = destination {
-        let (endpoint, shown) = Endpoint::of_channel(kind, destination)?;
-        channel.destination = shown;
+        let (endpoint, masked) = Endpoint::for_channel(kind, destination)?;
+        channel.destination = masked;
         sealed = Some(endpoint.seal(context, &channel.outbox())?);
         secret = (kind == ChannelKind::Webhook).then(|| endpoint.signing_secret());
     }
@@ -183,10 +183,15 @@ fn not_found(name: &str) -> ApiError {
 
 async fn item(context: &Context, channel: Channel) -> Result<AlertChannel, ApiError> {
     let status = context.store.channel_status(&channel).await?;
-    let (mut it, ChannelSettings { kind, route }) = (AlertChannel::default(), channel.settings);
-    (it.name, it.kind, it.destination) = (channel.name, kind.into(), channel.destination);
-    (it.min_severity, it.scope) = (route.min_severity.into(), route.scope.as_ref().map(scope_to_api));
-    (it.created_by, it.created_at) = (channel.created_by, clock::rfc3339(channel.created_at));
-    (it.pending, it.last_delivery) = (status.pending, status.last.map(delivery));
-    Ok(it)
+    let (mut item, ChannelSettings { kind, route }) = (AlertChannel::default(), channel.settings);
+    item.name = channel.name;
+    item.kind = kind.into();
+    item.destination = channel.destination;
+    item.min_severity = route.min_severity.into();
+    item.scope = route.scope.as_ref().map(scope_to_api);
+    item.created_by = channel.created_by;
+    item.created_at = clock::rfc3339(channel.created_at);
+    item.pending = status.pending;
+    item.last_delivery = status.last.map(delivery);
+    Ok(item)
 }

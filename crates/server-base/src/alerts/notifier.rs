@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::alert::ChannelKind;
-use model::alert::notify::{self, Receiver, World};
+use model::alert::notify::{self, AlertSnapshot, Receiver};
 use store::{Store, StoreError};
 
 use crate::clock;
@@ -29,7 +29,7 @@ async fn queue_due(store: &Store) -> Result<(), StoreError> {
     }
     let now = clock::now();
     let (silences, rules) = (store.silences(now).await?, store.alert_rules().await?);
-    let world = World { alerts: &alerts, silences: &silences, rules: &rules, now };
+    let world = AlertSnapshot { alerts: &alerts, silences: &silences, rules: &rules, now };
     for channel in &channels {
         let (settings, sent) = (&channel.settings, store.sent_alerts(channel).await?);
         let tracks_incidents = settings.kind == ChannelKind::PagerDuty;

@@ -22,8 +22,8 @@ use crate::http::request::{Body, Parameters, PathPart};
 
 const DAY: u64 = 86_400;
 const MAX_SILENCES: usize = 1_000;
-/// The resolved alerts that are read at once.
-const PAGE: u32 = 500;
+/// Number of resolved alerts read per query.
+const PAGE_SIZE: u32 = 500;
 
 pub(super) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
@@ -73,7 +73,7 @@ async fn history(
     let mut before = parameters.parse("before", "a number", |it| it.parse().ok())?.unwrap_or(i64::MAX);
     let (limit, mut items) = (parameters.limit()? as usize, Vec::new());
     while items.len() < limit {
-        let page = context.store.resolved_alerts(before, PAGE).await?;
+        let page = context.store.resolved_alerts(before, PAGE_SIZE).await?;
         let Some(last) = page.last() else { break };
         before = last.id;
         items.extend(page.iter().filter(|it| it.condition.owner.is_in(caller.scope())).map(alert_json));
@@ -144,7 +144,7 @@ async fn create_silence(
     Body(new): Body<NewSilence>,
 ) -> Result<(StatusCode, Json<json::Silence>), ApiError> {
     caller.require(Role::Operator)?;
-    if new.project.as_ref().is_some_and(|it| !caller.sees_project(it)) {
+    if new.project.as_ref().is_some_and(|it| !caller.can_access_project(it)) {
         return Err(ApiError::forbidden("the project is outside your scope; `muster whoami` shows it"));
     }
     let rule = new.rule.map(|name| Rule::of(&name).ok_or_else(|| invalid("rule", unknown_rule(&name))));
@@ -166,7 +166,7 @@ async fn create_silence(
         created_at: now,
         until: now.after(Duration::from_secs(new.duration_seconds)),
     };
-    let entry = caller.entry("silence.create", "silence/").with(None, Some(audited(&silence)));
+    let entry = caller.entry("silence.create", "silence/").with(None, Some(audit_details(&silence)));
     silence.id = context.store.add_silence(silence.clone(), entry).await?;
     context.hub.alerts_changed();
     Ok((StatusCode::CREATED, Json(silence_json(silence))))
@@ -187,7 +187,8 @@ async fn delete_silence(
     let silence = silence.ok_or_else(|| {
         ApiError::not_found(format!("silence {id:?} not found; see `muster alerts silences`"))
     })?;
-    let entry = caller.entry("silence.delete", format!("silence/{id}")).with(Some(audited(silence)), None);
+    let entry =
+        caller.entry("silence.delete", format!("silence/{id}")).with(Some(audit_details(silence)), None);
     context.store.delete_silence(silence.id, entry).await?;
     context.hub.alerts_changed();
     Ok(StatusCode::NO_CONTENT)
@@ -209,38 +210,54 @@ fn unknown_rule(name: &str) -> String {
     format!("rule {:?} not found; see `muster alerts rules`", notify::line(name))
 }
 
-fn audited(Silence { rule, project, subject, comment, until, .. }: &Silence) -> serde_json::Value {
+fn audit_details(Silence { rule, project, subject, comment, until, .. }: &Silence) -> serde_json::Value {
     serde_json::json!({"rule": rule, "project": project, "subject": subject, "comment": comment, "until": rfc3339(*until)})
 }
 
 fn alert_json(alert: &Alert) -> json::Alert {
-    let (mut it, condition) = (json::Alert::default(), &alert.condition);
-    (it.id, it.state, it.count) = (alert.id, alert.state().into(), condition.count);
-    (it.rule, it.severity) = (condition.rule.into(), condition.rule.severity().into());
-    (it.subject, it.summary) = (condition.subject.clone(), condition.summary.clone());
-    (it.project, it.host) =
-        (condition.owner.project().map(str::to_owned), condition.owner.host().map(str::to_owned));
-    (it.started_at, it.fired_at) = (rfc3339(alert.started_at), alert.fired_at.map(rfc3339));
-    (it.clear_since, it.resolved_at) = (alert.clear_since.map(rfc3339), alert.resolved_at.map(rfc3339));
-    it
+    let (mut item, condition) = (json::Alert::default(), &alert.condition);
+    item.id = alert.id;
+    item.state = alert.state().into();
+    item.count = condition.count;
+    item.rule = condition.rule.into();
+    item.severity = condition.rule.severity().into();
+    item.subject = condition.subject.clone();
+    item.summary = condition.summary.clone();
+    item.project = condition.owner.project().map(str::to_owned);
+    item.host = condition.owner.host().map(str::to_owned);
+
+    item.started_at = rfc3339(alert.started_at);
+    item.fired_at = alert.fired_at.map(rfc3339);
+    item.clear_since = alert.clear_since.map(rfc3339);
+    item.resolved_at = alert.resolved_at.map(rfc3339);
+    item
 }
 
 fn rule_json(rules: &Rules, rule: Rule) -> AlertRule {
-    let mut it = AlertRule::default();
-    (it.name, it.description, it.severity) =
-        (rule.into(), rule.description().to_owned(), rule.severity().into());
-    it.enabled = rules.is_enabled(rule);
-    (it.delay_seconds, it.resolve_after_seconds) =
-        (rules.delay(rule).as_secs(), rules.resolve_after(rule).as_secs());
-    it
+    let mut item = AlertRule::default();
+    item.name = rule.into();
+    item.description = rule.description().to_owned();
+    item.severity = rule.severity().into();
+
+    item.enabled = rules.is_enabled(rule);
+    item.delay_seconds = rules.delay(rule).as_secs();
+    item.resolve_after_seconds = rules.resolve_after(rule).as_secs();
+
+    item
 }
 
 fn silence_json(silence: Silence) -> json::Silence {
-    let mut it = json::Silence::default();
-    (it.id, it.rule, it.project, it.subject) =
-        (silence.id, silence.rule.map(Into::into), silence.project, silence.subject);
-    (it.scope, it.comment, it.created_by) =
-        (silence.scope.as_ref().map(scope_to_api), silence.comment, silence.created_by);
-    (it.created_at, it.until) = (rfc3339(silence.created_at), rfc3339(silence.until));
-    it
+    let mut item = json::Silence::default();
+    item.id = silence.id;
+    item.rule = silence.rule.map(Into::into);
+    item.project = silence.project;
+    item.subject = silence.subject;
+
+    item.scope = silence.scope.as_ref().map(scope_to_api);
+    item.comment = silence.comment;
+    item.created_by = silence.created_by;
+
+    item.created_at = rfc3339(silence.created_at);
+    item.until = rfc3339(silence.until);
+    item
 }

@@ -1,55 +1,54 @@
-//! From a secret to what it opens. Asked for each request, so that what was taken away is gone at once.
+//! Resolves a secret to a session or API token. Runs on every request, so that revocation takes effect immediately.
 
 use std::time::Duration;
 
 use model::{ApiTokenText, Scope, Session, UnixMillis};
 use store::{ApiAccess, Store, StoreError};
 
-use super::session::Presented;
+use super::session::PresentedSecret;
 
-/// A token's last use is noted to the minute.
-const NOTED: Duration = Duration::from_secs(60);
+/// Resolution of a token's last-used time.
+const LAST_USED_RESOLUTION: Duration = Duration::from_secs(60);
 
-/// What a secret opens.
+/// The authenticated identity behind a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {
-    /// A person's session.
-    Person(Session),
-    /// A program's API token.
-    Program(ApiAccess),
+    /// A user's login session.
+    Session(Session),
+    ApiToken(ApiAccess),
 }
 
 impl Access {
-    /// Where its role applies; `None`: everywhere.
+    /// The scope of the role, or `None` if it is unrestricted.
     pub const fn scope(&self) -> Option<&Scope> {
         match self {
-            Self::Person(session) => session.scope.as_ref(),
-            Self::Program(access) => access.scope.as_ref(),
+            Self::Session(session) => session.scope.as_ref(),
+            Self::ApiToken(access) => access.scope.as_ref(),
         }
     }
 
-    /// What was shown, if it opens anything at `now`.
-    pub async fn of(
+    /// Looks up a presented secret. Returns `None` if it is not valid at `now`.
+    pub async fn authenticate(
         store: &Store,
-        presented: &Presented,
+        presented: &PresentedSecret,
         now: UnixMillis,
     ) -> Result<Option<Self>, StoreError> {
         let secret = presented.secret();
         if !secret.as_str().starts_with(ApiTokenText::PREFIX) {
-            return Ok(store.session(secret.hash(), now).await?.map(Self::Person));
+            return Ok(store.session(secret.hash(), now).await?.map(Self::Session));
         }
-        // A browser never holds one: whoever puts it into a cookie has something else in mind.
-        if matches!(presented, Presented::Cookie(_)) {
+        // Browsers never hold API tokens, so one in a cookie is not legitimate.
+        if matches!(presented, PresentedSecret::Cookie(_)) {
             return Ok(None);
         }
         let access = store.api_access(secret.hash(), now).await?;
         if let Some(ApiAccess { token, .. }) = &access
-            && token.last_used_at.is_none_or(|at| now.since(at) >= NOTED)
+            && token.last_used_at.is_none_or(|at| now.since(at) >= LAST_USED_RESOLUTION)
             && let Err(error) = store.touch_api_token(token.id, now).await
         {
-            // Reading must go on when the disk is full.
+            // Reads must keep working when the disk is full.
             tracing::debug!(error = &error as &dyn std::error::Error, "cannot record token use");
         }
-        Ok(access.map(Self::Program))
+        Ok(access.map(Self::ApiToken))
     }
 }

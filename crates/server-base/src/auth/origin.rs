@@ -1,14 +1,14 @@
-//! Where a request was made, from the headers that a browser sets and no page can: a write that comes from another
-//! site is refused even if it carries a cookie and the token that goes with it.
+//! Cross-origin request detection, from headers that browsers set and pages cannot forge. A cross-site write is
+//! rejected even with a valid cookie and CSRF token.
 
 use axum::http::{HeaderMap, header};
 
-/// Says how the page that sends a request is related to its target (Fetch Metadata).
+/// The Fetch Metadata header that relates a request's initiator to its target.
 const FETCH_SITE: &str = "sec-fetch-site";
 
-/// Whether a browser says that a request was sent by a page of another origin. Programs say nothing: they are no danger,
-/// since nobody else's cookie is in them. `public_url` is where people reach the console: a proxy may change Host.
-pub fn is_foreign(headers: &HeaderMap, public_url: &str) -> bool {
+/// Whether a browser sent the request from a page of another origin. Other clients send neither header and are safe, as
+/// they carry no other user's cookie. `public_url` is the console's URL, since a proxy may rewrite `Host`.
+pub fn is_cross_origin(headers: &HeaderMap, public_url: &str) -> bool {
     let text = |value: &axum::http::HeaderValue| value.to_str().unwrap_or("?").trim().to_ascii_lowercase();
     if let Some(site) = headers.get(FETCH_SITE) {
         return text(site) != "same-origin";
@@ -20,7 +20,7 @@ pub fn is_foreign(headers: &HeaderMap, public_url: &str) -> bool {
         || (authority != host && authority != self::authority(&public_url.to_ascii_lowercase()))
 }
 
-/// Host and port of a URL; empty where there are none, as in the origin `null`.
+/// The host and port of a URL; empty if it has none, as in the origin `null`.
 fn authority(url: &str) -> &str {
     url.split_once("://").map_or("", |(_, rest)| rest.split(['/', '?', '#']).next().unwrap_or(""))
 }
@@ -29,17 +29,17 @@ fn authority(url: &str) -> &str {
 mod tests {
     use super::*;
 
-    fn foreign(pairs: &[(&'static str, &'static str)]) -> bool {
+    fn cross_origin(pairs: &[(&'static str, &'static str)]) -> bool {
         let headers = pairs.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
-        is_foreign(&headers.collect(), "https://Muster.example.org/")
+        is_cross_origin(&headers.collect(), "https://Muster.example.org/")
     }
 
     #[test]
-    fn a_page_of_the_console_and_a_program_may_write() {
-        assert!(!foreign(&[]));
-        assert!(!foreign(&[("host", "10.0.0.1:5050"), ("origin", "http://10.0.0.1:5050")]));
-        assert!(!foreign(&[("host", "inner:5050"), ("origin", "https://muster.example.org")]));
-        assert!(!foreign(&[
+    fn allows_same_origin_and_non_browser_requests() {
+        assert!(!cross_origin(&[]));
+        assert!(!cross_origin(&[("host", "10.0.0.1:5050"), ("origin", "http://10.0.0.1:5050")]));
+        assert!(!cross_origin(&[("host", "inner:5050"), ("origin", "https://muster.example.org")]));
+        assert!(!cross_origin(&[
             ("sec-fetch-site", "same-origin"),
             ("host", "inner"),
             ("origin", "https://outer")
@@ -47,13 +47,16 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_another_site_may_not() {
+    fn detects_cross_origin_requests() {
         for site in ["cross-site", "same-site", "none", ""] {
-            assert!(foreign(&[("sec-fetch-site", site), ("host", "a"), ("origin", "http://a")]), "{site}");
+            assert!(
+                cross_origin(&[("sec-fetch-site", site), ("host", "a"), ("origin", "http://a")]),
+                "{site}"
+            );
         }
         for origin in ["http://evil.example", "null", "", "http://a:81", "http://a.evil", "http://evil/a"] {
-            assert!(foreign(&[("host", "a"), ("origin", origin)]), "{origin}");
+            assert!(cross_origin(&[("host", "a"), ("origin", origin)]), "{origin}");
         }
-        assert!(foreign(&[("origin", "http://a")]));
+        assert!(cross_origin(&[("origin", "http://a")]));
     }
 }

@@ -1,5 +1,5 @@
-//! A session's secret: in a cookie for the console, as a bearer token for the command line. Only its SHA-256 is
-//! stored. The CSRF token is derived from the secret, which a script in a page cannot read.
+//! Session secrets, sent as a cookie by the console and as a bearer token by the CLI. Only the SHA-256 is stored. The
+//! CSRF token is derived from the secret, which page scripts cannot read.
 
 use axum::http::{HeaderMap, header};
 use model::TokenHash;
@@ -8,26 +8,26 @@ use subtle::ConstantTimeEq;
 
 /// The cookie's name.
 pub const COOKIE: &str = "muster_session";
-/// The header that a write with a cookie carries.
+/// The header that carries the CSRF token on cookie-authenticated writes.
 pub const CSRF_HEADER: &str = "x-csrf-token";
-/// No secret of ours is longer.
+/// Maximum length of a secret, in bytes.
 const MAX_SECRET: usize = 128;
 
-/// What a client shows to be recognised: a session's secret or an API token.
+/// A client's credential: a session secret or an API token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SessionSecret(String);
 
-/// Where a secret was found.
+/// A secret, and where in the request it was found.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Presented {
-    /// In the cookie, which a browser sends by itself: a write needs the CSRF token too.
+pub enum PresentedSecret {
+    /// In the cookie. Browsers send it automatically, so writes also need the CSRF token.
     Cookie(SessionSecret),
-    /// In the Authorization header, which only a program sends.
+    /// In the `Authorization` header, which browsers never add automatically.
     Bearer(SessionSecret),
 }
 
 impl SessionSecret {
-    /// A secret of our making.
+    /// Generates a random secret.
     pub fn generate() -> std::io::Result<Self> {
         crate::random::session_secret().map(Self)
     }
@@ -37,20 +37,20 @@ impl SessionSecret {
         &self.0
     }
 
-    /// What is stored of it.
+    /// The hash under which the secret is stored.
     pub fn hash(&self) -> TokenHash {
         TokenHash::of(&self.0)
     }
 
-    /// The CSRF token that goes with it.
+    /// Derives the CSRF token.
     pub fn csrf(&self) -> String {
         let mut text = b"muster csrf 1\0".to_vec();
         text.extend_from_slice(self.0.as_bytes());
         hex::encode(&sha256(&text)[..20])
     }
 
-    /// Whether these headers hold that token.
-    fn csrf_is_in(&self, headers: &HeaderMap) -> bool {
+    /// Whether the headers carry the matching CSRF token.
+    fn csrf_matches(&self, headers: &HeaderMap) -> bool {
         let given = headers.get(CSRF_HEADER).map_or(&b""[..], |value| value.as_bytes());
         self.csrf().as_bytes().ct_eq(given).into()
     }
@@ -62,24 +62,23 @@ impl std::fmt::Debug for SessionSecret {
     }
 }
 
-impl Presented {
-    /// Finds a secret in a request's headers. A bearer token wins, as whoever sends one means it.
+impl PresentedSecret {
+    /// Extracts a secret from request headers. A bearer token wins, as it is sent explicitly.
     pub fn find(headers: &HeaderMap) -> Option<Self> {
         bearer(headers).map(Self::Bearer).or_else(|| cookie(headers).map(Self::Cookie))
     }
 
-    /// The secret.
     pub const fn secret(&self) -> &SessionSecret {
         match self {
             Self::Cookie(secret) | Self::Bearer(secret) => secret,
         }
     }
 
-    /// Whether a request with these headers may change something.
+    /// Whether a request with these headers passes the CSRF check for writes.
     pub fn may_write(&self, headers: &HeaderMap) -> bool {
         match self {
             Self::Bearer(_) => true,
-            Self::Cookie(secret) => secret.csrf_is_in(headers),
+            Self::Cookie(secret) => secret.csrf_matches(headers),
         }
     }
 }
@@ -113,18 +112,20 @@ mod tests {
 
     #[test]
     fn a_secret_is_found_in_a_cookie_among_others_and_a_bearer_token_wins() {
-        let found = Presented::find(&headers(&[("cookie", "a=b; muster_session=s1; c=d")])).unwrap();
-        assert!(matches!(&found, Presented::Cookie(secret) if secret.as_str() == "s1"));
+        let found = PresentedSecret::find(&headers(&[("cookie", "a=b; muster_session=s1; c=d")])).unwrap();
+        assert!(matches!(&found, PresentedSecret::Cookie(secret) if secret.as_str() == "s1"));
         let both = headers(&[("cookie", "muster_session=s1"), ("authorization", "bearer s2")]);
-        assert!(matches!(Presented::find(&both), Some(Presented::Bearer(secret)) if secret.as_str() == "s2"));
-        assert!(Presented::find(&headers(&[("cookie", "xmuster_session=s1")])).is_none());
+        assert!(
+            matches!(PresentedSecret::find(&both), Some(PresentedSecret::Bearer(secret)) if secret.as_str() == "s2")
+        );
+        assert!(PresentedSecret::find(&headers(&[("cookie", "xmuster_session=s1")])).is_none());
         let long = format!("muster_session={}", "x".repeat(MAX_SECRET + 1));
-        assert!(Presented::find(&headers(&[("cookie", &long)])).is_none());
+        assert!(PresentedSecret::find(&headers(&[("cookie", &long)])).is_none());
     }
 
     #[test]
-    fn a_write_with_a_cookie_needs_the_token_that_goes_with_it() {
-        let presented = Presented::find(&headers(&[("cookie", "muster_session=s1")])).unwrap();
+    fn cookie_write_requires_csrf_token() {
+        let presented = PresentedSecret::find(&headers(&[("cookie", "muster_session=s1")])).unwrap();
         let csrf = presented.secret().csrf();
         assert!(presented.may_write(&headers(&[(CSRF_HEADER, &csrf)])));
         assert!(!presented.may_write(&headers(&[(CSRF_HEADER, &csrf[1..])])));

@@ -44,10 +44,10 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .layer(Extension(Arc::<issuer::Issuers>::default()))
 }
 
-/// Why a provider's word is missing or not accepted.
+/// An error from an OIDC provider, or from validating its response.
 #[derive(Debug, thiserror::Error)]
 enum OidcError {
-    /// No usable answer.
+    /// The provider sent no usable response.
     #[error("{0}")]
     Unavailable(String),
     /// A token or a response that fails a check.
@@ -75,7 +75,7 @@ fn invalid(field: &str, detail: impl Into<String>) -> ApiError {
     ApiError::unprocessable(Some(field.to_owned()), detail)
 }
 
-/// Another party's text, shortened and quoted for a message.
+/// Truncates and quotes untrusted text for a message.
 fn quoted(text: &str) -> String {
     format!("{:?}", text.chars().take(200).collect::<String>())
 }
@@ -88,11 +88,11 @@ fn grant(role: &str, scope: Option<&api::scopes::Scope>) -> Result<(Role, Option
     Ok((role, scope))
 }
 
-/// Reads a field that holds a duration between one second and `most`.
-fn duration(field: &str, text: &str, most: Duration) -> Result<Duration, ApiError> {
-    let parsed = crate::clock::parse_duration(text).filter(|it| !it.is_zero() && *it <= most);
+/// Parses a duration field between one second and `max`.
+fn duration(field: &str, text: &str, max: Duration) -> Result<Duration, ApiError> {
+    let parsed = crate::clock::parse_duration(text).filter(|it| !it.is_zero() && *it <= max);
     parsed.ok_or_else(|| {
-        invalid(field, format!("{field} must be a duration from 1s to {}", duration_text(most)))
+        invalid(field, format!("{field} must be a duration from 1s to {}", duration_text(max)))
     })
 }
 

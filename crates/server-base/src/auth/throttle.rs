@@ -1,7 +1,8 @@
-//! How often one may try to log in. Each address has a budget. Beside it each account has one for addresses from which
-//! nobody logged in to it yet; when strangers have used that up, every network of strangers gets a small budget of
-//! its own for this account. So guessing at an account stays slow, and nobody can shut its owner out: not at a place
-//! where the owner was before, and not at a new one. Pure: the time comes in.
+//! Login rate limiting with token buckets.
+//!
+//! Each address has a bucket. Each account has one more, shared by all addresses that have not logged in to it yet.
+//! When that is empty, each network gets a small bucket of its own for the account. This keeps guessing slow without
+//! letting an attacker lock the owner out, from either a known or a new address. The caller supplies the time.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -11,40 +12,40 @@ use std::time::Duration;
 
 use model::UnixMillis;
 
-/// How much may be tried: a bucket that fills by itself.
+/// Token bucket parameters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Budget {
-    /// Attempts that can be made at once.
+    /// Bucket capacity.
     burst: u32,
-    /// How long it takes until one more can be made.
+    /// Time to refill one attempt.
     refill: Duration,
 }
 
-/// Ten at once, then one in six seconds: nobody types faster, and an address behind which an office sits still works.
+/// A burst of ten, then one every six seconds: enough for a person, and for an office behind one address.
 const PER_ADDRESS: Budget = Budget { burst: 10, refill: Duration::from_secs(6) };
-/// For all strangers together: 7,200 guesses a day against 100 bits, or against twelve characters, are nothing.
+/// Shared by all unknown addresses. 7,200 guesses a day are negligible against 100 bits or twelve characters.
 const PER_ACCOUNT: Budget = Budget { burst: 30, refill: Duration::from_secs(12) };
-/// For the strangers of one network, when that is used up. Ten thousand networks make 1.4 million guesses a day.
+/// Per network, once `PER_ACCOUNT` is exhausted. Ten thousand networks get 1.4 million guesses a day.
 const PER_NETWORK: Budget = Budget { burst: 2, refill: Duration::from_secs(600) };
 
-/// No more keys than this are remembered; the fullest budgets are forgotten first.
+/// Maximum number of tracked keys. The fullest buckets are evicted first.
 const MAX_KEYS: usize = 10_000;
-/// How long an address is known after a login.
-const KNOWN: Duration = Duration::from_secs(90 * 86_400);
+/// How long an address stays known after a login.
+const KNOWN_ADDRESS_TTL: Duration = Duration::from_secs(90 * 86_400);
 
-/// All budgets.
+/// The login rate limiter.
 #[derive(Debug, Default)]
 pub struct LoginThrottle(Mutex<Budgets>);
 
-/// An attempt that was taken from budgets.
+/// An attempt that has been charged to its buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attempt {
     address: IpAddr,
     account: String,
-    from: Source,
+    source: Source,
 }
 
-/// What an attempt was taken from beside the address's budget.
+/// The bucket that an attempt was charged to, besides the address's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
     KnownAddress,
@@ -57,7 +58,7 @@ struct Budgets {
     addresses: Buckets<IpAddr>,
     accounts: Buckets<String>,
     networks: Buckets<(IpAddr, String)>,
-    /// Until when an address counts as known to an account.
+    /// When each address stops being known to an account.
     known: HashMap<(IpAddr, String), UnixMillis>,
 }
 
@@ -73,12 +74,12 @@ impl Default for Budgets {
 }
 
 impl LoginThrottle {
-    /// Takes one attempt, or says how long to wait; then nothing is taken.
+    /// Charges one attempt, or returns how long to wait without charging anything.
     pub fn take(&self, address: IpAddr, account: &str, now: UnixMillis) -> Result<Attempt, Duration> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take(address, account, now)
     }
 
-    /// Gives back an attempt that succeeded, and remembers its address.
+    /// Refunds a successful attempt and marks its address as known.
     pub fn succeeded(&self, attempt: Attempt, now: UnixMillis) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).succeeded(attempt, now);
     }
@@ -86,18 +87,23 @@ impl LoginThrottle {
 
 impl Budgets {
     fn take(&mut self, address: IpAddr, account: &str, now: UnixMillis) -> Result<Attempt, Duration> {
-        let (host, account) = (one_host(address), account.to_owned());
+        let (host, account) = (host_prefix(address), account.to_owned());
         let wait = self.addresses.wait(&host, now);
         if !wait.is_zero() {
             return Err(wait);
         }
-        let from = self.second_budget(address, &account, now)?;
+        let source = self.charge_account(address, &account, now)?;
         self.addresses.take(host, now);
-        Ok(Attempt { address, account, from })
+        Ok(Attempt { address, account, source })
     }
 
-    fn second_budget(&mut self, address: IpAddr, account: &str, now: UnixMillis) -> Result<Source, Duration> {
-        let known = (one_host(address), account.to_owned());
+    fn charge_account(
+        &mut self,
+        address: IpAddr,
+        account: &str,
+        now: UnixMillis,
+    ) -> Result<Source, Duration> {
+        let known = (host_prefix(address), account.to_owned());
         if self.known.get(&known).is_some_and(|until| *until > now) {
             return Ok(Source::KnownAddress);
         }
@@ -116,27 +122,27 @@ impl Budgets {
     }
 
     fn succeeded(&mut self, attempt: Attempt, now: UnixMillis) {
-        let Attempt { address, account, from } = attempt;
-        self.addresses.give_back(&one_host(address));
-        match from {
+        let Attempt { address, account, source } = attempt;
+        self.addresses.refund(&host_prefix(address));
+        match source {
             Source::KnownAddress => {}
-            Source::Account => self.accounts.give_back(&account),
-            Source::Network => self.networks.give_back(&(network(address), account.clone())),
+            Source::Account => self.accounts.refund(&account),
+            Source::Network => self.networks.refund(&(network(address), account.clone())),
         }
-        let key = (one_host(address), account);
+        let key = (host_prefix(address), account);
         if self.known.len() >= MAX_KEYS && !self.known.contains_key(&key) {
-            keep_later_half(&mut self.known, now);
+            evict(&mut self.known, now);
         }
-        self.known.insert(key, now.after(KNOWN));
+        self.known.insert(key, now.after(KNOWN_ADDRESS_TTL));
     }
 }
 
-/// Whoever has one IPv6 address has its /64.
-fn one_host(address: IpAddr) -> IpAddr {
+/// The key for a single client: an IPv4 address or an IPv6 /64.
+fn host_prefix(address: IpAddr) -> IpAddr {
     masked(address, 32, 64)
 }
 
-/// What one owner usually has at most.
+/// The largest block that one owner usually holds: an IPv4 /24 or an IPv6 /48.
 fn network(address: IpAddr) -> IpAddr {
     masked(address, 24, 48)
 }
@@ -155,7 +161,7 @@ fn masked(address: IpAddr, v4: u32, v6: u32) -> IpAddr {
 #[derive(Debug)]
 struct Buckets<K> {
     budget: Budget,
-    /// When the bucket will be full again; a key that is not there has a full one.
+    /// When each bucket will be full again. A missing key has a full bucket.
     full_at: HashMap<K, UnixMillis>,
 }
 
@@ -172,28 +178,28 @@ impl<K: Hash + Eq + Clone> Buckets<K> {
 
     fn take(&mut self, key: K, now: UnixMillis) {
         if self.full_at.len() >= MAX_KEYS && !self.full_at.contains_key(&key) {
-            keep_later_half(&mut self.full_at, now);
+            evict(&mut self.full_at, now);
         }
         let full_at = self.full_at.entry(key).or_insert(now);
         *full_at = (*full_at).max(now).after(self.budget.refill);
     }
 
-    fn give_back(&mut self, key: &K) {
+    fn refund(&mut self, key: &K) {
         if let Some(full_at) = self.full_at.get_mut(key) {
             *full_at = full_at.before(self.budget.refill);
         }
     }
 }
 
-/// Forgets what is over, and if that is not enough, the half that is over first.
-fn keep_later_half<K: Hash + Eq>(moments: &mut HashMap<K, UnixMillis>, now: UnixMillis) {
-    moments.retain(|_, moment| *moment > now);
-    if moments.len() >= MAX_KEYS {
-        let mut all: Vec<_> = moments.values().copied().collect();
+/// Evicts expired entries and, if that is not enough, the half that expires first.
+fn evict<K: Hash + Eq>(deadlines: &mut HashMap<K, UnixMillis>, now: UnixMillis) {
+    deadlines.retain(|_, deadline| *deadline > now);
+    if deadlines.len() >= MAX_KEYS {
+        let mut all: Vec<_> = deadlines.values().copied().collect();
         let middle = all.len() / 2;
         let (_, median, _) = all.select_nth_unstable(middle);
         let median = *median;
-        moments.retain(|_, moment| *moment > median);
+        deadlines.retain(|_, deadline| *deadline > median);
     }
 }
 
@@ -209,23 +215,23 @@ mod tests {
     }
 
     /// An address in a network of its own.
-    fn stranger(number: u16) -> IpAddr {
+    fn attacker(number: u16) -> IpAddr {
         let [a, b] = number.to_be_bytes();
         [10, a, b, 9].into()
     }
 
-    /// Strangers use up what an account has for all of them, and go on for an hour.
+    /// Exhausts the account's shared bucket and keeps guessing for an hour.
     fn attack(throttle: &LoginThrottle, account: &str) {
         for number in 0..300 {
-            let _ = throttle.take(stranger(number), account, after(u64::from(number) * 12));
+            let _ = throttle.take(attacker(number), account, after(u64::from(number) * 12));
         }
         for number in 0..40 {
-            let _ = throttle.take(stranger(number), account, after(3600));
+            let _ = throttle.take(attacker(number), account, after(3600));
         }
     }
 
     #[test]
-    fn an_address_runs_out_and_gets_one_attempt_back_at_a_time() {
+    fn address_bucket_empties_and_refills_one_at_a_time() {
         let throttle = LoginThrottle::default();
         for _ in 0..10 {
             assert!(throttle.take(HOME, "a", START).is_ok());
@@ -236,9 +242,9 @@ mod tests {
     }
 
     #[test]
-    fn strangers_together_guess_slowly_at_an_account_and_others_do_not_suffer() {
+    fn unknown_addresses_share_one_limit_per_account() {
         let throttle = LoginThrottle::default();
-        // One network of strangers: the account's budget, then the network's.
+        // One attacking network uses the account's bucket, then the network's.
         let guesses = (0..100).filter(|host| throttle.take([10, 0, 0, *host].into(), "a", START).is_ok());
         assert_eq!(guesses.count(), 30 + 2);
         assert!(throttle.take([10, 0, 0, 200].into(), "a", START).is_err());
@@ -248,12 +254,12 @@ mod tests {
             let host = u8::try_from(second % 250).unwrap();
             throttle.take([10, 0, 0, host].into(), "a", after(*second)).is_ok()
         });
-        let most = 86_400 / 12 + 86_400 / 600;
-        assert!((most - 2..=most).contains(&day.count()));
+        let max = 86_400 / 12 + 86_400 / 600;
+        assert!((max - 2..=max).contains(&day.count()));
     }
 
     #[test]
-    fn the_owner_is_not_shut_out_where_a_login_succeeded_before() {
+    fn owner_is_not_locked_out_at_known_address() {
         let throttle = LoginThrottle::default();
         let first = throttle.take(HOME, "admin", START).unwrap();
         throttle.succeeded(first, START);
@@ -262,26 +268,26 @@ mod tests {
             assert!(throttle.take(HOME, "admin", after(3600)).is_ok());
         }
         assert!(throttle.take(HOME, "admin", after(3600)).is_err());
-        // Known to one account is not known to another, and not for ever.
+        // An address is known per account, and only for a limited time.
         attack(&throttle, "other");
-        assert_eq!(throttle.take(HOME, "other", after(3606)).unwrap().from, Source::Network);
+        assert_eq!(throttle.take(HOME, "other", after(3606)).unwrap().source, Source::Network);
         let next_year = START.after(Duration::from_secs(365 * 86_400));
-        assert_eq!(throttle.take(HOME, "admin", next_year).unwrap().from, Source::Account);
+        assert_eq!(throttle.take(HOME, "admin", next_year).unwrap().source, Source::Account);
     }
 
     #[test]
-    fn the_owner_is_not_shut_out_at_a_new_place_either() {
+    fn owner_is_not_locked_out_at_new_address() {
         let throttle = LoginThrottle::default();
         attack(&throttle, "admin");
         let attempt = throttle.take(HOME, "admin", after(3600)).unwrap();
-        assert_eq!(attempt.from, Source::Network);
+        assert_eq!(attempt.source, Source::Network);
         throttle.succeeded(attempt, after(3600));
         let again = throttle.take(HOME, "admin", after(3601)).unwrap();
-        assert_eq!(again.from, Source::KnownAddress);
+        assert_eq!(again.source, Source::KnownAddress);
     }
 
     #[test]
-    fn a_success_costs_nothing_and_an_ipv6_network_is_one_address() {
+    fn success_is_refunded_and_ipv6_prefix_is_one_address() {
         let throttle = LoginThrottle::default();
         for _ in 0..50 {
             let attempt = throttle.take(HOME, "a", START).unwrap();
@@ -297,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_who_tries_most_is_remembered() {
+    fn memory_is_bounded_and_emptiest_buckets_are_retained() {
         let throttle = LoginThrottle::default();
         for _ in 0..10 {
             throttle.take(HOME, "a", START).unwrap();

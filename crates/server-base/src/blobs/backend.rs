@@ -18,7 +18,7 @@ use super::s3::{Bucket, Chunks, Object};
 /// Where files are written before they get their key.
 pub(super) const UPLOADS: &str = "blobs/uploads";
 /// A temporary file that was not written for this long is abandoned. Upload sessions may idle for an hour.
-const ABANDONED: Duration = Duration::from_hours(3);
+const ABANDONED_AFTER: Duration = Duration::from_hours(3);
 
 /// The storage behind a blob store.
 #[derive(Debug, Clone)]
@@ -48,12 +48,11 @@ impl Backend {
         })
     }
 
-    /// Where the store is.
     pub const fn location(&self) -> &BlobLocation {
         &self.location
     }
 
-    /// Where a key is on this machine: for good in a directory, and until it is uploaded with a bucket.
+    /// The local path of a key: its permanent location in a directory store, or its staging location with a bucket.
     pub fn path(&self, key: &str) -> PathBuf {
         self.directory.join(key)
     }
@@ -69,7 +68,7 @@ impl Backend {
         Ok(NamedTempFile::new_in(self.path(UPLOADS))?.into_temp_path())
     }
 
-    /// Gives a synced temporary file its key, atomically and durably.
+    /// Stores a synced temporary file under `key`, atomically and durably.
     pub async fn persist(&self, file: TempPath, key: &str) -> io::Result<()> {
         if let Some(object) = self.object(key) {
             return object.write(&file).await;
@@ -157,7 +156,7 @@ fn create_directory(path: &Path) -> io::Result<()> {
 pub fn remove_abandoned(directory: &Path) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let age = entry.metadata().and_then(|file| file.modified()).ok().and_then(|at| at.elapsed().ok());
-        if age.is_some_and(|age| age > ABANDONED) {
+        if age.is_some_and(|age| age > ABANDONED_AFTER) {
             let _ = std::fs::remove_file(entry.path());
         }
     }
@@ -174,7 +173,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let backend = Backend::directory(directory.path());
         let (active, abandoned) = (backend.temporary().unwrap(), backend.temporary().unwrap());
-        std::fs::File::open(&abandoned).unwrap().set_modified(SystemTime::now() - 2 * ABANDONED).unwrap();
+        std::fs::File::open(&abandoned)
+            .unwrap()
+            .set_modified(SystemTime::now() - 2 * ABANDONED_AFTER)
+            .unwrap();
         remove_abandoned(&backend.path(UPLOADS));
         assert!(active.exists() && !abandoned.exists());
     }

@@ -18,7 +18,7 @@ pub const INSTALLATION: &str = "installation_id";
 /// The setting with the name of the current marker.
 pub const MARKER: &str = "blob_store_marker";
 /// A member with an older lease has probably crashed.
-const ALIVE: Duration = Duration::from_secs(8);
+const MAX_LEASE_AGE: Duration = Duration::from_secs(8);
 
 /// Why a server cannot use a blob store.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum ClaimError {
          {MARKERS} directory if that installation is gone"
     )]
     Foreign(String),
-    /// It is another store than before, and lacks files.
+    /// The store differs from the previous one and lacks files.
     #[error(
         "--blob-store: {location} lacks {count} of the files that the database refers to; pass the previous \
          store, or copy its blobs and volume-backups directories here; if it is lost, create the empty file \
@@ -117,5 +117,6 @@ pub async fn has_marker(backend: &Backend, marker: &str) -> io::Result<bool> {
 
 async fn has_peers(store: &Store) -> Result<bool, StoreError> {
     let epoch = store.server_epoch().0;
-    Ok(store.is_shared() && store.members().await?.iter().any(|it| it.epoch != epoch && it.lease_age < ALIVE))
+    Ok(store.is_shared()
+        && store.members().await?.iter().any(|it| it.epoch != epoch && it.lease_age < MAX_LEASE_AGE))
 }

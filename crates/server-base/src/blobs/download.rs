@@ -14,7 +14,7 @@ use super::files::{FileBlobs, is_digest, key};
 use super::s3::Object;
 
 /// Small enough to still be in the CPU cache when TLS encrypts it.
-const CHUNK: u64 = 64 << 10;
+const CHUNK_SIZE: u64 = 64 << 10;
 
 /// The response to a GET or HEAD request for a blob. The caller has authorised it.
 pub async fn respond(blobs: &FileBlobs, sha256: &str, headers: &HeaderMap) -> io::Result<Response> {
@@ -87,7 +87,8 @@ fn stream(file: File, range: Range<u64>) -> Body {
         }
         // The thread also serves agents, which must not wait for a fast download.
         tokio::task::yield_now().await;
-        let (file, chunk) = read(file, range.start, (range.end - range.start).min(CHUNK) as usize).await?;
+        let (file, chunk) =
+            read(file, range.start, (range.end - range.start).min(CHUNK_SIZE) as usize).await?;
         let rest = range.start + chunk.len() as u64..range.end;
         Ok(Some((chunk, (file, rest))))
     }))

@@ -25,10 +25,10 @@ use crate::http::problem::ApiError;
 pub const DIRECTORY: &str = "blobs/sha256";
 /// Where the spare copies are. There is at most one for each evicted leader, and none is deleted.
 const SPARES: &str = "blobs/spare";
-/// The setting with the blobs whose deletion has begun and not ended, separated by spaces.
-const COLLECTED: &str = "blob_collected";
-/// How long an upload may send nothing.
-const STALL: Duration = Duration::from_secs(60);
+/// The setting that lists blobs with an unfinished deletion, separated by spaces.
+const PENDING_DELETIONS: &str = "blob_collected";
+/// Idle timeout for an upload.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whether `text` is a SHA-256 in lowercase hexadecimal, and so a blob's file name.
 pub fn is_digest(text: &str) -> bool {
@@ -82,7 +82,7 @@ impl PartialUpload {
         let mut file = BufWriter::with_capacity(256 * 1024, file);
         let mut chunks = request.into_body().into_data_stream();
         let stalled = |_| ApiError::malformed("the upload stalled for 60 s; nothing was stored");
-        while let Some(chunk) = tokio::time::timeout(STALL, chunks.next()).await.map_err(stalled)? {
+        while let Some(chunk) = tokio::time::timeout(IDLE_TIMEOUT, chunks.next()).await.map_err(stalled)? {
             let chunk =
                 chunk.map_err(|error| ApiError::malformed(format!("the upload was interrupted: {error}")))?;
             self.size += chunk.len() as u64;
@@ -133,8 +133,8 @@ impl FileBlobs {
     pub async fn commit(&self, store: &Store, upload: Upload) -> Result<RwLockReadGuard<'_, ()>, ApiError> {
         let guard = self.collecting.read().await;
         let key = key(&upload.sha256);
-        let is_at_risk =
-            self.is_shared && store.setting(COLLECTED).await?.is_some_and(|it| it.contains(&upload.sha256));
+        let is_at_risk = self.is_shared
+            && store.setting(PENDING_DELETIONS).await?.is_some_and(|it| it.contains(&upload.sha256));
         let persist = async {
             // The spare comes first: a deleter that finds none has not deleted this upload.
             if is_at_risk {
@@ -147,7 +147,7 @@ impl FileBlobs {
                 tracing::error!(%error, "cannot write to the blob store {}", self.backend.location());
                 return Err(ApiError::unavailable(
                     "cannot write to the blob store; see the server's log",
-                    STALL,
+                    IDLE_TIMEOUT,
                 ));
             }
             other => other.map_err(disk_error)?,
@@ -162,7 +162,8 @@ impl FileBlobs {
         let collect = async {
             let stored = self.backend.list(DIRECTORY).await?;
             let used = store.file_blobs().await.map_err(io::Error::other)?;
-            let unfinished = store.setting(COLLECTED).await.map_err(io::Error::other)?.unwrap_or_default();
+            let unfinished =
+                store.setting(PENDING_DELETIONS).await.map_err(io::Error::other)?.unwrap_or_default();
             for name in unfinished
                 .split(' ')
                 .filter(|name| used.contains(*name) && stored.iter().all(|it| it != name))
@@ -183,7 +184,7 @@ impl FileBlobs {
     /// Fails after an eviction.
     async fn record_deletions(&self, store: &Store, names: String) -> io::Result<()> {
         if self.is_shared {
-            store.put_setting(COLLECTED, names).await.map_err(io::Error::other)
+            store.put_setting(PENDING_DELETIONS, names).await.map_err(io::Error::other)
         } else {
             Ok(())
         }
@@ -225,7 +226,7 @@ pub fn key(sha256: &str) -> String {
 pub fn disk_error(error: io::Error) -> ApiError {
     match error.kind() {
         io::ErrorKind::StorageFull => {
-            ApiError::unavailable("the server's disk is full; nothing was stored", STALL)
+            ApiError::unavailable("the server's disk is full; nothing was stored", IDLE_TIMEOUT)
         }
         _ => ApiError::internal(&error),
     }

@@ -20,10 +20,10 @@ use object_store::{
 };
 use tokio::io::AsyncReadExt;
 
-const PART: u64 = 8 << 20;
-/// AWS allows 10,000, and Scaleway only this many.
+const MIN_PART_SIZE: u64 = 8 << 20;
+/// Maximum number of parts per upload. AWS allows 10,000, but Scaleway only 1,000.
 const MAX_PARTS: u64 = 1_000;
-/// The client's own retries cover less than a second. Ours follow them.
+/// Backoff for our retries, which follow the client's own. Those cover less than a second.
 const BACKOFF: Exponential = Exponential::seconds(1, 30);
 /// Retries of a transfer's first request. Few, so that an outage is reported soon.
 const FIRST_RETRIES: u32 = 2;
@@ -51,7 +51,8 @@ impl DnsResolver for Resolver {
 struct Client {
     s3: AmazonS3,
     builder: AmazonS3Builder,
-    /// Writes once the bucket has asked for checksums, as one with Object Lock does. Some stores reject them.
+    /// The client for writes once the bucket has required checksums, as one with Object Lock does. Some stores reject
+    /// them.
     with_checksums: OnceLock<AmazonS3>,
 }
 
@@ -61,7 +62,7 @@ impl Client {
         Ok(Arc::new(Self { s3, builder, with_checksums: OnceLock::new() }))
     }
 
-    async fn writing<F>(&self, write: impl Fn(AmazonS3) -> F) -> io::Result<()>
+    async fn with_checksum_fallback<F>(&self, write: impl Fn(AmazonS3) -> F) -> io::Result<()>
     where
         F: Future<Output = io::Result<()>>,
     {
@@ -69,7 +70,7 @@ impl Client {
             return write(s3.clone()).await;
         }
         match write(self.s3.clone()).await {
-            Err(error) if wants_checksum(&error.to_string()) => {
+            Err(error) if requires_checksum(&error.to_string()) => {
                 let s3 = self
                     .builder
                     .clone()
@@ -83,12 +84,12 @@ impl Client {
     }
 }
 
-fn wants_checksum(error: &str) -> bool {
+fn requires_checksum(error: &str) -> bool {
     let error = error.to_ascii_lowercase();
     error.contains("content-md5") || error.contains("x-amz-checksum")
 }
 
-/// Repeats a request while it fails for a reason that can pass.
+/// Retries a request on transient errors.
 async fn retry<T, F>(retries: u32, request: impl Fn() -> F) -> io::Result<T>
 where
     F: Future<Output = object_store::Result<T>>,
@@ -99,9 +100,9 @@ where
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
-        let can_pass =
-            matches!(error, object_store::Error::Generic { .. }) && !wants_checksum(&error.to_string());
-        match delays.next().filter(|_| can_pass) {
+        let is_transient =
+            matches!(error, object_store::Error::Generic { .. }) && !requires_checksum(&error.to_string());
+        match delays.next().filter(|_| is_transient) {
             Some(delay) => tokio::time::sleep(delay).await,
             None => return Err(io_error(error)),
         }
@@ -209,16 +210,16 @@ impl Object {
         let put = |s3: AmazonS3| async move {
             retry(FIRST_RETRIES, || s3.put(&self.path, content.clone())).await.map(drop)
         };
-        self.client.writing(put).await
+        self.client.with_checksum_fallback(put).await
     }
 
     /// Uploads a file. One part at a time is in memory, and a part that fails is sent again.
     pub async fn write(&self, file: &Path) -> io::Result<()> {
         let size = tokio::fs::metadata(file).await?.len();
-        if size <= PART {
+        if size <= MIN_PART_SIZE {
             return self.put(tokio::fs::read(file).await?).await;
         }
-        self.client.writing(|s3| self.write_parts(s3, file, size)).await
+        self.client.with_checksum_fallback(|s3| self.write_parts(s3, file, size)).await
     }
 
     async fn write_parts(&self, s3: AmazonS3, file: &Path, size: u64) -> io::Result<()> {
@@ -237,7 +238,7 @@ impl Object {
             let completed =
                 retry(LATER_RETRIES, || s3.complete_multipart(&self.path, &upload, parts.clone())).await;
             match completed {
-                // If the response to a completion is lost, its repetition finds no upload.
+                // If the response to a completion is lost, the retry finds no upload.
                 Err(error)
                     if error.kind() == io::ErrorKind::NotFound && self.size().await.ok() == Some(size) =>
                 {
@@ -253,12 +254,12 @@ impl Object {
         result
     }
 
-    /// Its size in bytes.
+    /// Returns the object's size in bytes.
     pub async fn size(&self) -> io::Result<u64> {
         Ok(self.client.s3.head(&self.path).await.map_err(io_error)?.size)
     }
 
-    /// The objects that have it as their prefix: the rest of each key, and the size.
+    /// Lists the objects under this key, each as its relative key and size.
     pub async fn list(&self) -> io::Result<Vec<(String, u64)>> {
         let relative = |it: object_store::ObjectMeta| {
             let key = ObjectPath::from_iter(it.location.prefix_match(&self.path)?);
@@ -268,11 +269,12 @@ impl Object {
         listed.try_filter_map(|it| std::future::ready(Ok(relative(it)))).try_collect().await
     }
 
-    /// Downloads all of it, or a range that is not empty. A download that breaks continues where it was.
+    /// Downloads the object or a non-empty range of it. An interrupted download resumes at its offset.
     pub async fn read(&self, range: Option<Range<u64>>) -> io::Result<Chunks> {
         let response = self.get(FIRST_RETRIES, GetOptions::new().with_range(range)).await?;
         let (rest, version) = (response.range.clone(), response.meta.e_tag.clone());
-        let download = Download { object: self.clone(), rest, version, body: response.into_stream() };
+        let download =
+            Download { object: self.clone(), remaining: rest, version, body: response.into_stream() };
         Ok(stream::try_unfold(download, Download::next).boxed())
     }
 
@@ -280,7 +282,7 @@ impl Object {
         retry(retries, || self.client.s3.get_opts(&self.path, options.clone())).await
     }
 
-    /// Deletes it, if it exists.
+    /// Deletes the object, if it exists.
     pub async fn delete(&self) -> io::Result<()> {
         match self.client.s3.delete(&self.path).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
@@ -290,12 +292,12 @@ impl Object {
 }
 
 fn part_size(size: u64) -> u64 {
-    PART.max(size.div_ceil(MAX_PARTS))
+    MIN_PART_SIZE.max(size.div_ceil(MAX_PARTS))
 }
 
 struct Download {
     object: Object,
-    rest: Range<u64>,
+    remaining: Range<u64>,
     version: Option<String>,
     body: BoxStream<'static, object_store::Result<Bytes>>,
 }
@@ -306,14 +308,14 @@ impl Download {
         loop {
             let error = match self.body.try_next().await {
                 Ok(Some(chunk)) => {
-                    self.rest.start += chunk.len() as u64;
+                    self.remaining.start += chunk.len() as u64;
                     return Ok(Some((chunk, self)));
                 }
-                Err(error) if !self.rest.is_empty() => io_error(error),
+                Err(error) if !self.remaining.is_empty() => io_error(error),
                 _ => return Ok(None),
             };
             tokio::time::sleep(delays.next().ok_or(error)?).await;
-            let rest = GetOptions::new().with_range(Some(self.rest.clone()));
+            let rest = GetOptions::new().with_range(Some(self.remaining.clone()));
             let response = self.object.get(LATER_RETRIES, rest).await?;
             if response.meta.e_tag != self.version {
                 return Err(io::Error::other("the object changed during its download"));

@@ -1,4 +1,4 @@
-//! The certificate authority: made once, its key sealed in the database, its certificate public.
+//! The CA. It is generated once; its key is sealed in the database and its certificate is public.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
@@ -10,45 +10,45 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
 use time::{Duration, OffsetDateTime};
 
-/// How long an authority is good. Clients pin its key, so it outlives many servers.
-const AUTHORITY_DAYS: i64 = 3650;
-/// How long a server's certificate is good.
+/// Validity of the CA. Clients pin its key, so it outlives many servers.
+const CA_DAYS: i64 = 3650;
+/// Validity of a server certificate.
 const LEAF_DAYS: i64 = 90;
-/// A clock that is behind by less than this still believes a fresh certificate.
+/// How far certificates are backdated, so that clients with slow clocks accept them.
 pub(super) const BACKDATED: Duration = Duration::hours(25);
 
 /// A certificate authority with its key.
-pub struct Authority {
+pub struct CertificateAuthority {
     certificate: CertificateDer<'static>,
     certificate_pem: String,
     pub(super) issuer: Issuer<'static, KeyPair>,
 }
 
-/// Why certificates cannot be made or read.
+/// An error generating or loading certificates.
 #[derive(Debug, thiserror::Error)]
 pub enum CaError {
-    /// A certificate or key could not be made or read.
+    /// A certificate or key could not be generated or parsed.
     #[error("cannot use the certificate authority")]
     Certificate(#[from] rcgen::Error),
-    /// A stored certificate or key makes no sense.
+    /// A stored certificate or key is corrupt.
     #[error("the stored certificate authority is corrupt")]
-    Damaged,
-    /// TLS does not take the key.
+    Corrupt,
+    /// rustls rejected the key.
     #[error("cannot use the server's private key")]
     Key(#[source] rustls::Error),
-    /// No randomness.
+    /// The system RNG failed.
     #[error("the system random number generator failed")]
     Random(#[from] std::io::Error),
 }
 
-impl std::fmt::Debug for Authority {
+impl std::fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Authority").finish_non_exhaustive()
     }
 }
 
-impl Authority {
-    /// A new authority, and its key in PEM, to be sealed.
+impl CertificateAuthority {
+    /// Generates a CA. Also returns its key as PEM, for sealing.
     pub fn generate(now: OffsetDateTime) -> Result<(Self, String), CaError> {
         Self::named("Muster certificate authority", now)
     }
@@ -60,32 +60,32 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.not_before = now - BACKDATED;
-        params.not_after = now + Duration::days(AUTHORITY_DAYS);
+        params.not_after = now + Duration::days(CA_DAYS);
         params.serial_number = Some(serial()?);
         let certificate = params.self_signed(&key)?;
         let key_pem = key.serialize_pem();
         Ok((Self::load(&certificate.pem(), &key_pem)?, key_pem))
     }
 
-    /// The authority of a stored certificate and its key.
+    /// Loads a CA from a stored certificate and key.
     pub fn load(certificate_pem: &str, key_pem: &str) -> Result<Self, CaError> {
         let certificate =
-            CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(|_| CaError::Damaged)?;
+            CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(|_| CaError::Corrupt)?;
         let issuer = Issuer::from_ca_cert_der(&certificate, KeyPair::from_pem(key_pem)?)?;
         Ok(Self { certificate, certificate_pem: certificate_pem.to_owned(), issuer })
     }
 
-    /// The certificate that clients are given, PEM.
+    /// The CA certificate as PEM, for distribution to clients.
     pub fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
 
-    /// SHA-256 of the authority's public key, hexadecimal.
+    /// Hex SHA-256 of the CA's public key.
     pub fn fingerprint(&self) -> String {
         super::fingerprint(&self.certificate).unwrap_or_default()
     }
 
-    /// A certificate for these names with a key of its own, and when to make the next.
+    /// Issues a certificate for these names with a new key. Also returns its renewal time.
     pub fn issue(
         &self,
         names: &[SanType],
@@ -105,7 +105,7 @@ impl Authority {
         let leaf = params.signed_by(&key, &self.issuer)?;
         let private = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let signing = any_supported_type(&private).map_err(CaError::Key)?;
-        // The authority goes along, so that a client that pins its key can find it.
+        // Include the CA in the chain, so that clients that pin its key can find it.
         let chain = vec![leaf.der().clone(), self.certificate.clone()];
         Ok((CertifiedKey::new(chain, signing), now + Duration::days(LEAF_DAYS * 2 / 3)))
     }
@@ -119,7 +119,7 @@ pub(super) fn name(common: &str) -> DistinguishedName {
 
 pub(super) fn serial() -> Result<SerialNumber, CaError> {
     let mut bytes = crate::random::bytes::<16>()?;
-    // Positive, as RFC 5280 wants it.
+    // RFC 5280 requires a positive serial number.
     bytes[0] &= 0x7f;
     Ok(SerialNumber::from_slice(&bytes))
 }
@@ -131,9 +131,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn h43_h44_a_clock_that_is_a_day_behind_believes_a_new_authority_and_its_certificates() {
+    fn h43_h44_new_certificates_tolerate_one_day_of_clock_skew() {
         let now = OffsetDateTime::now_utc();
-        let (authority, _) = Authority::generate(now).unwrap();
+        let (authority, _) = CertificateAuthority::generate(now).unwrap();
         let (leaf, _) = authority.issue(&[SanType::IpAddress([127, 0, 0, 1].into())], now).unwrap();
         let behind = (now - Duration::days(1)).unix_timestamp();
         for certificate in &leaf.cert {
@@ -143,12 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_authority_goes_on_issuing_under_the_same_fingerprint() {
+    fn reloaded_ca_issues_under_same_fingerprint() {
         let now = OffsetDateTime::now_utc();
-        let (made, key) = Authority::generate(now).unwrap();
-        let loaded = Authority::load(made.certificate_pem(), &key).unwrap();
-        assert_eq!(made.fingerprint(), loaded.fingerprint());
-        assert_eq!(made.fingerprint().len(), 64);
+        let (generated, key) = CertificateAuthority::generate(now).unwrap();
+        let loaded = CertificateAuthority::load(generated.certificate_pem(), &key).unwrap();
+        assert_eq!(generated.fingerprint(), loaded.fingerprint());
+        assert_eq!(generated.fingerprint().len(), 64);
         let (leaf, renew) = loaded.issue(&[SanType::IpAddress([127, 0, 0, 1].into())], now).unwrap();
         assert!(renew > now && renew < now + Duration::days(LEAF_DAYS));
         let (_, authority) = X509Certificate::from_der(&leaf.cert[1]).unwrap();

@@ -14,7 +14,7 @@ use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificat
 use x509_parser::public_key::PublicKey;
 use zeroize::Zeroizing;
 
-use super::authority::{Authority, BACKDATED, CaError, name, serial};
+use super::authority::{BACKDATED, CaError, CertificateAuthority, name, serial};
 
 const MAX_CSR: usize = 16 * 1024;
 const MIN_RSA_BITS: usize = 2048;
@@ -99,18 +99,18 @@ impl std::fmt::Debug for ClientCertificate {
 
 /// A CA for client certificates. It is separate from the server's CA, so rotating it changes nothing that agents pin.
 #[derive(Debug)]
-pub struct ClientAuthority(Authority);
+pub struct ClientAuthority(CertificateAuthority);
 
 impl ClientAuthority {
     /// A new CA: its certificate and private key as PEM.
     pub fn generate(id: i64, now: UnixMillis) -> Result<(String, Zeroizing<String>), CaError> {
-        let (authority, key) = Authority::named(&format!("Muster client CA {id}"), date(now))?;
+        let (authority, key) = CertificateAuthority::named(&format!("Muster client CA {id}"), date(now))?;
         Ok((authority.certificate_pem().to_owned(), key.into()))
     }
 
     /// A stored CA.
     pub fn load(certificate_pem: &str, key_pem: &str) -> Result<Self, CaError> {
-        Authority::load(certificate_pem, key_pem).map(Self)
+        CertificateAuthority::load(certificate_pem, key_pem).map(Self)
     }
 
     /// Issues a leaf for client authentication only, for `public_key` (SPKI) or else a new key.

@@ -1,12 +1,12 @@
-//! The names that the server's certificate is good for: whatever an agent on this machine or on the net may
-//! reasonably have been told to connect to.
+//! Subject alternative names of the server certificate: every name that a local or remote agent may reasonably connect
+//! to.
 
 use std::net::IpAddr;
 
 use rcgen::SanType;
 
-/// localhost, the loopback addresses, this machine's name, the addresses that are listened on, and the host of the
-/// public URL. A name that no certificate can hold is left out.
+/// Returns localhost, the loopback addresses, the hostname, the listen addresses and the host of the public URL. Names
+/// that are invalid in a certificate are skipped.
 pub fn server_names(public_host: Option<&str>, listening: &[IpAddr]) -> Vec<SanType> {
     let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
     hosts.extend(hostname());
@@ -23,7 +23,7 @@ pub fn server_names(public_host: Option<&str>, listening: &[IpAddr]) -> Vec<SanT
     names
 }
 
-/// What the kernel calls this machine.
+/// The kernel's hostname.
 pub(crate) fn hostname() -> Option<String> {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
     let name = name.trim();
@@ -35,16 +35,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_and_the_public_host_are_always_there_and_each_name_once() {
+    fn includes_loopback_and_public_host_without_duplicates() {
         let names = server_names(Some("muster.example.org"), &[[127, 0, 0, 1].into(), [10, 0, 0, 7].into()]);
         let dns = |name: &str| SanType::DnsName(name.to_owned().try_into().unwrap());
-        for wanted in [
+        for expected in [
             dns("localhost"),
             dns("muster.example.org"),
             SanType::IpAddress([127, 0, 0, 1].into()),
             SanType::IpAddress([10, 0, 0, 7].into()),
         ] {
-            assert_eq!(names.iter().filter(|name| **name == wanted).count(), 1, "{wanted:?}");
+            assert_eq!(names.iter().filter(|name| **name == expected).count(), 1, "{expected:?}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Where TLS gets the certificate for each handshake: from our own authority, or from files that are read again
-//! when they change. Both listeners use the same source; a renewal reaches the next handshake.
+//! Supplies the certificate for each TLS handshake, from the built-in CA or from files that are reloaded when they
+//! change. Both listeners share one source, and a renewal applies to the next handshake.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,10 +16,10 @@ use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use time::OffsetDateTime;
 
-use super::authority::{Authority, CaError};
+use super::authority::{CaError, CertificateAuthority};
 use super::verify::ProofOfPossession;
 
-/// A certificate of one's own.
+/// Paths of a user-supplied certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFiles {
     /// The chain, leaf first, PEM.
@@ -28,49 +28,34 @@ pub struct CertificateFiles {
     pub key: PathBuf,
 }
 
-/// Why files hold no usable certificate.
+/// An error loading certificate files.
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
     /// `--tls-cert`.
     #[error("--tls-cert: no PEM certificate chain in {} ({reason})", path.display())]
-    Certificate {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
+    Certificate { path: PathBuf, reason: String },
     /// `--tls-key`.
     #[error("--tls-key: no usable PEM private key in {} ({reason})", path.display())]
-    Key {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
-    /// The two do not belong together.
+    Key { path: PathBuf, reason: String },
+    /// The key does not match the certificate.
     #[error("--tls-key: the key in {} does not match the certificate in {}",
         key.display(), certificate.display())]
-    Mismatch {
-        /// The certificate's file.
-        certificate: PathBuf,
-        /// The key's file.
-        key: PathBuf,
-    },
+    Mismatch { certificate: PathBuf, key: PathBuf },
 }
 
-/// The certificate in use, and how to get the next.
+/// The current certificate and the means to renew it.
 pub struct CertificateSource {
-    current: Arc<Current>,
+    current: Arc<CertResolver>,
     origin: Origin,
 }
 
 enum Origin {
-    Own { authority: Box<Authority>, names: Vec<SanType>, renew_at: Mutex<OffsetDateTime> },
-    Files { files: CertificateFiles, read: Mutex<Stamp> },
+    BuiltInCa { authority: Box<CertificateAuthority>, names: Vec<SanType>, renew_at: Mutex<OffsetDateTime> },
+    Files { files: CertificateFiles, modified: Mutex<ModifiedTimes> },
 }
 
-/// When the two files were changed last.
-type Stamp = [Option<SystemTime>; 2];
+/// Modification times of the certificate and key files.
+type ModifiedTimes = [Option<SystemTime>; 2];
 
 impl std::fmt::Debug for CertificateSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -79,38 +64,42 @@ impl std::fmt::Debug for CertificateSource {
 }
 
 impl CertificateSource {
-    /// Certificates of our own authority for these names.
-    pub fn own(authority: Authority, names: Vec<SanType>, now: OffsetDateTime) -> Result<Self, CaError> {
+    /// Issues certificates for these names from the built-in CA.
+    pub fn from_ca(
+        authority: CertificateAuthority,
+        names: Vec<SanType>,
+        now: OffsetDateTime,
+    ) -> Result<Self, CaError> {
         let (certified, renew_at) = authority.issue(&names, now)?;
         let authority = Box::new(authority);
-        let origin = Origin::Own { authority, names, renew_at: Mutex::new(renew_at) };
-        Ok(Self { current: Arc::new(Current(ArcSwap::from_pointee(certified))), origin })
+        let origin = Origin::BuiltInCa { authority, names, renew_at: Mutex::new(renew_at) };
+        Ok(Self { current: Arc::new(CertResolver(ArcSwap::from_pointee(certified))), origin })
     }
 
-    /// A certificate in files.
-    pub fn files(files: CertificateFiles) -> Result<Self, FilesError> {
-        let read = stamp(&files);
+    /// Loads a certificate from files.
+    pub fn from_files(files: CertificateFiles) -> Result<Self, FilesError> {
+        let modified = modified_times(&files);
         let certified = read_files(&files)?;
-        let origin = Origin::Files { files, read: Mutex::new(read) };
-        Ok(Self { current: Arc::new(Current(ArcSwap::from_pointee(certified))), origin })
+        let origin = Origin::Files { files, modified: Mutex::new(modified) };
+        Ok(Self { current: Arc::new(CertResolver(ArcSwap::from_pointee(certified))), origin })
     }
 
-    /// SHA-256 of our own authority's public key; `None` for a certificate in files.
+    /// SHA-256 of the built-in CA's public key; `None` for a certificate from files.
     pub fn authority_fingerprint(&self) -> Option<String> {
         match &self.origin {
-            Origin::Own { authority, .. } => Some(authority.fingerprint()),
+            Origin::BuiltInCa { authority, .. } => Some(authority.fingerprint()),
             Origin::Files { .. } => None,
         }
     }
 
-    /// When the certificate in use ends, in seconds since 1970.
-    pub fn ends(&self) -> Option<i64> {
+    /// Expiry of the current certificate, as a Unix timestamp in seconds.
+    pub fn expires_at(&self) -> Option<i64> {
         let current = self.current.0.load();
         let (_, leaf) = x509_parser::parse_x509_certificate(current.cert.first()?).ok()?;
         Some(leaf.validity().not_after.timestamp())
     }
 
-    /// TLS settings that ask this source at each handshake.
+    /// Returns a TLS configuration that resolves its certificate from this source on each handshake.
     pub fn server_config(&self, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, rustls::Error> {
         self.config_with(protocols, Arc::new(NoClientAuth))
     }
@@ -134,10 +123,11 @@ impl CertificateSource {
         Ok(Arc::new(config))
     }
 
-    /// Renews what is due; whether there is a new certificate. On failure the old one stays.
+    /// Renews or reloads the certificate if needed, and returns whether it changed. On failure the old one stays in
+    /// use.
     pub fn refresh(&self, now: OffsetDateTime) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
         match &self.origin {
-            Origin::Own { authority, names, renew_at } => {
+            Origin::BuiltInCa { authority, names, renew_at } => {
                 let mut renew_at = renew_at.lock().unwrap_or_else(PoisonError::into_inner);
                 if now < *renew_at {
                     return Ok(false);
@@ -146,21 +136,21 @@ impl CertificateSource {
                 *renew_at = next;
                 self.current.0.store(Arc::new(certified));
             }
-            Origin::Files { files, read } => {
-                let mut read = read.lock().unwrap_or_else(PoisonError::into_inner);
-                let found = stamp(files);
-                if found == *read {
+            Origin::Files { files, modified } => {
+                let mut modified = modified.lock().unwrap_or_else(PoisonError::into_inner);
+                let latest = modified_times(files);
+                if latest == *modified {
                     return Ok(false);
                 }
                 self.current.0.store(Arc::new(read_files(files)?));
-                *read = found;
+                *modified = latest;
             }
         }
         Ok(true)
     }
 }
 
-fn stamp(files: &CertificateFiles) -> Stamp {
+fn modified_times(files: &CertificateFiles) -> ModifiedTimes {
     [&files.certificate, &files.key].map(|path| std::fs::metadata(path).and_then(|file| file.modified()).ok())
 }
 
@@ -187,11 +177,11 @@ fn bad_certificate(path: &Path, reason: String) -> FilesError {
     FilesError::Certificate { path: path.to_owned(), reason }
 }
 
-/// The certificate of the moment.
+/// Resolves every handshake to the current certificate.
 #[derive(Debug)]
-struct Current(ArcSwap<CertifiedKey>);
+struct CertResolver(ArcSwap<CertifiedKey>);
 
-impl ResolvesServerCert for Current {
+impl ResolvesServerCert for CertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.0.load_full())
     }
@@ -211,10 +201,10 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_renewed_when_two_thirds_of_its_life_are_over() {
+    fn certificate_renews_after_two_thirds_of_lifetime() {
         let now = OffsetDateTime::now_utc();
-        let (authority, _) = Authority::generate(now).unwrap();
-        let source = CertificateSource::own(authority, Vec::new(), now).unwrap();
+        let (authority, _) = CertificateAuthority::generate(now).unwrap();
+        let source = CertificateSource::from_ca(authority, Vec::new(), now).unwrap();
         let first = source.current.0.load_full();
         assert!(!source.refresh(now + time::Duration::days(59)).unwrap());
         assert!(source.refresh(now + time::Duration::days(61)).unwrap());
@@ -223,19 +213,19 @@ mod tests {
     }
 
     #[test]
-    fn files_that_do_not_fit_are_refused_and_the_flag_is_named() {
+    fn invalid_files_are_rejected_naming_the_flag() {
         let dir = tempfile::tempdir().unwrap();
         let files = write(dir.path());
-        CertificateSource::files(files.clone()).unwrap();
+        CertificateSource::from_files(files.clone()).unwrap();
         let other = tempfile::tempdir().unwrap();
-        let strangers = write(other.path());
-        let mixed = CertificateFiles { key: strangers.key.clone(), ..files.clone() };
-        assert!(matches!(CertificateSource::files(mixed), Err(FilesError::Mismatch { .. })));
-        std::fs::write(&strangers.key, "junk").unwrap();
-        let text = CertificateSource::files(strangers).unwrap_err().to_string();
+        let unrelated = write(other.path());
+        let mixed = CertificateFiles { key: unrelated.key.clone(), ..files.clone() };
+        assert!(matches!(CertificateSource::from_files(mixed), Err(FilesError::Mismatch { .. })));
+        std::fs::write(&unrelated.key, "junk").unwrap();
+        let text = CertificateSource::from_files(unrelated).unwrap_err().to_string();
         assert!(text.starts_with("--tls-key"), "{text}");
         let none = CertificateFiles { certificate: dir.path().join("none"), ..files };
-        let text = CertificateSource::files(none).unwrap_err().to_string();
+        let text = CertificateSource::from_files(none).unwrap_err().to_string();
         assert!(text.starts_with("--tls-cert"), "{text}");
     }
 }

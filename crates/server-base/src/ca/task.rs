@@ -1,4 +1,4 @@
-//! Renews the server's certificate before it ends, or reads it again when its files change.
+//! Renews the server certificate before it expires, or reloads it when its files change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,13 +7,13 @@ use time::OffsetDateTime;
 
 use crate::ca::CertificateSource;
 
-/// A look at two files costs nothing.
+/// Polling is cheap: it only stats two files.
 const PERIOD: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(certificates: Arc<CertificateSource>) {
-    let mut clock = crate::tasks::every(PERIOD);
+    let mut ticks = crate::tasks::every(PERIOD);
     loop {
-        clock.tick().await;
+        ticks.tick().await;
         match certificates.refresh(OffsetDateTime::now_utc()) {
             Ok(true) => tracing::info!("loaded a new server certificate"),
             Ok(false) => {}

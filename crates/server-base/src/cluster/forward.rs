@@ -19,7 +19,7 @@ pub const FORWARD_PREFIX: &str = "/forward";
 const CLIENT_HEADER: &str = "muster-client";
 
 impl Cluster {
-    /// Has another server answer a request.
+    /// Proxies a request to another server.
     pub async fn forward(
         &self,
         to: &Member,
@@ -45,7 +45,7 @@ impl Cluster {
             return Ok(response);
         }
         strip_hop_by_hop(response.headers_mut(), false);
-        Ok(response.map(|body| cut_short(body, departure)))
+        Ok(response.map(|body| abort_on_departure(body, departure)))
     }
 }
 
@@ -79,7 +79,7 @@ async fn splice(client: OnUpgrade, server: OnUpgrade, departure: impl Future<Out
 }
 
 /// Fails a body when its server leaves, so that the client can tell it from a complete one.
-fn cut_short(body: Body, departure: impl Future<Output = ()> + Send + 'static) -> Body {
+fn abort_on_departure(body: Body, departure: impl Future<Output = ()> + Send + 'static) -> Body {
     if axum::body::HttpBody::is_end_stream(&body) {
         return body;
     }

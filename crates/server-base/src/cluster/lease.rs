@@ -12,10 +12,10 @@ use crate::lock;
 /// The route on which a server answers [`super::View::has_left`].
 pub const EVICTED_PATH: &str = "/evicted";
 
-const RENEW: Duration = Duration::from_millis(500);
+const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 /// The age at which a lease expires.
 const TTL: Duration = Duration::from_secs(8);
-/// The same for a member with this server's address, which cannot be listening there any more.
+/// The TTL for an older member with this server's address, which cannot be listening there any more.
 const PREDECESSOR_TTL: Duration = Duration::from_millis(1500);
 /// A longer gap between renewals means that the database or this server stalled.
 const MAX_GAP: Duration = Duration::from_secs(3);
@@ -36,16 +36,17 @@ impl Streak {
 
 /// The members to evict, each with the lease age that the store must confirm.
 fn expired(leases: &[Lease], (epoch, address): (u64, &str), streak: Duration) -> Vec<(u64, Duration)> {
-    let ttl = |one: &Lease| match one.epoch < epoch && !address.is_empty() && one.address == address {
+    let ttl = |lease: &Lease| match lease.epoch < epoch && !address.is_empty() && lease.address == address {
         true => PREDECESSOR_TTL,
         false => TTL,
     };
-    let is_expired = |one: &&Lease| one.epoch != epoch && one.lease_age.min(streak) >= ttl(one);
-    leases.iter().filter(is_expired).map(|one| (one.epoch, ttl(one))).collect()
+    let is_expired = |lease: &&Lease| lease.epoch != epoch && lease.lease_age.min(streak) >= ttl(lease);
+    leases.iter().filter(is_expired).map(|lease| (lease.epoch, ttl(lease))).collect()
 }
 
 pub(super) async fn run(cluster: Weak<Cluster>) {
-    let (mut streak, mut failing, mut timer) = (Streak::default(), false, crate::tasks::every(RENEW));
+    let (mut streak, mut failing, mut timer) =
+        (Streak::default(), false, crate::tasks::every(RENEW_INTERVAL));
     loop {
         timer.tick().await;
         let Some(cluster) = cluster.upgrade() else { return };
@@ -65,7 +66,10 @@ pub(super) async fn run(cluster: Weak<Cluster>) {
                 if matches!(error, StoreError::Evicted)
                     || (failing && is_evicted_by_peers(&cluster).await) =>
             {
-                cluster.view.send_modify(|view| (view.evicted, view.members) = (true, Vec::new()));
+                cluster.view.send_modify(|view| {
+                    view.evicted = true;
+                    view.members = Vec::new();
+                });
                 return;
             }
             Err(error) => {
@@ -92,8 +96,8 @@ async fn evict(store: store::Store, epoch: u64, age: Duration) {
 /// A server that has lost only its own path to the database learns of its eviction from the others. Otherwise it
 /// would keep its agents and hosts for as long as the partition lasts.
 async fn is_evicted_by_peers(cluster: &Cluster) -> bool {
-    let answers = cluster.call_all::<bool>(EVICTED_PATH, &cluster.epoch, RENEW).await;
-    answers.into_iter().any(|(_, answer)| answer.unwrap_or(false))
+    let responses = cluster.call_all::<bool>(EVICTED_PATH, &cluster.epoch, RENEW_INTERVAL).await;
+    responses.into_iter().any(|(_, response)| response.unwrap_or(false))
 }
 
 fn update(cluster: &Cluster, leases: Vec<Lease>, recovered: bool) {

@@ -25,7 +25,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shorter than the time after which the listener closes an idle connection.
 const POOL_IDLE: Duration = Duration::from_secs(10);
 
-/// Why the cluster's certificates cannot be made.
+/// An error generating the cluster's certificates.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot set up TLS between servers")]
 pub struct TlsError(#[source] Box<dyn std::error::Error + Send + Sync>);

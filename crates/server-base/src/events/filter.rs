@@ -1,4 +1,4 @@
-//! What a follower that has a scope is told.
+//! Filters events for a subscriber with a scope.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,9 +6,9 @@ use std::sync::Arc;
 use model::{AssignmentId, Scope};
 use store::{Store, StoreError};
 
-use super::hub::{Next, Noun};
+use super::hub::{HubEvent, ResourceKind};
 
-/// A scope, and what was in it at the last look: whoever saw something is also told that it has gone.
+/// A scope and its contents at the last check, so that a subscriber is also notified when something leaves the scope.
 pub(super) struct Filter {
     pub(super) scope: Scope,
     assignments: BTreeSet<AssignmentId>,
@@ -22,40 +22,47 @@ impl Filter {
     }
 
     /// The part of a change that is in the scope; `None` if there is none.
-    pub(super) async fn apply(&mut self, store: &Store, next: Next) -> Result<Option<Next>, StoreError> {
+    pub(super) async fn apply(
+        &mut self,
+        store: &Store,
+        next: HubEvent,
+    ) -> Result<Option<HubEvent>, StoreError> {
         let scope = &self.scope;
         Ok(match next {
-            Next::Agents(id, uids) => {
+            HubEvent::Agents(id, uids) => {
                 let labels = store.labels_of(uids.to_vec()).await?;
-                let own = labels.into_iter().filter(|(_, labels)| scope.allows_agent(labels));
-                let own: Arc<[_]> = own.map(|(uid, _)| uid).collect();
-                (!own.is_empty()).then_some(Next::Agents(id, own))
+                let visible = labels.into_iter().filter(|(_, labels)| scope.allows_agent(labels));
+                let visible: Arc<[_]> = visible.map(|(uid, _)| uid).collect();
+                (!visible.is_empty()).then_some(HubEvent::Agents(id, visible))
             }
-            Next::Assignments(id, ids) => {
+            HubEvent::Assignments(id, ids) => {
                 let before =
                     std::mem::replace(&mut self.assignments, store.assignments_in(scope.clone()).await?);
-                kept(&ids, |it| before.contains(it) || self.assignments.contains(it))
-                    .map(|it| Next::Assignments(id, it))
+                filter_nonempty(&ids, |it| before.contains(it) || self.assignments.contains(it))
+                    .map(|it| HubEvent::Assignments(id, it))
             }
-            Next::Named(id, noun, names) => {
-                let own = match noun {
+            HubEvent::Named(id, kind, names) => {
+                let visible = match kind {
                     _ if names.is_empty() => Some(names),
-                    Noun::Hosts => {
+                    ResourceKind::Hosts => {
                         let before = std::mem::replace(&mut self.hosts, hosts(store, scope).await?);
-                        kept(&names, |it| before.contains(it) || self.hosts.contains(it))
+                        filter_nonempty(&names, |it| before.contains(it) || self.hosts.contains(it))
                     }
-                    Noun::Configs => kept(&names, |it| scope.allows_config(it)),
-                    _ => kept(&names, |it| noun == Noun::Projects && scope.allows_project(it)),
+                    ResourceKind::Configs => filter_nonempty(&names, |it| scope.allows_config(it)),
+                    _ => filter_nonempty(&names, |it| {
+                        kind == ResourceKind::Projects && scope.allows_project(it)
+                    }),
                 };
-                own.map(|names| Next::Named(id, noun, names))
+                visible.map(|names| HubEvent::Named(id, kind, names))
             }
-            reset @ Next::Reset(_) => Some(reset),
+            reset @ HubEvent::Reset(_) => Some(reset),
         })
     }
 }
 
-fn kept<T: Clone>(all: &[T], keep: impl Fn(&T) -> bool) -> Option<Arc<[T]>> {
-    Some(all.iter().filter(|it| keep(it)).cloned().collect::<Arc<[T]>>()).filter(|own| !own.is_empty())
+fn filter_nonempty<T: Clone>(all: &[T], keep: impl Fn(&T) -> bool) -> Option<Arc<[T]>> {
+    Some(all.iter().filter(|it| keep(it)).cloned().collect::<Arc<[T]>>())
+        .filter(|visible| !visible.is_empty())
 }
 
 async fn hosts(store: &Store, scope: &Scope) -> Result<BTreeSet<String>, StoreError> {

@@ -1,6 +1,5 @@
-//! The hub: collects what changed for a quarter of a second (agents, assignments, what has a name), numbers each
-//! collection, and keeps the last ones, so that a console that was away for a moment misses nothing. Who is too far behind is told to
-//! read everything again.
+//! The event hub. Coalesces changes for 250 ms, numbers each event and retains the latest ones, so that a briefly
+//! disconnected console can resume. A subscriber that is too far behind gets a reset.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -12,14 +11,14 @@ use model::AssignmentId;
 use opamp_proto::InstanceUid;
 use tokio::sync::watch;
 
-/// How long changes are collected.
-pub const COALESCE: Duration = Duration::from_millis(250);
-/// How many collections are kept: over two minutes of constant change.
-const KEPT: usize = 512;
-/// A collection with more agents than this says only "something changed": reading the list once is cheaper.
+/// Interval over which changes are coalesced.
+pub const COALESCE_INTERVAL: Duration = Duration::from_millis(250);
+/// Number of retained events: over two minutes of constant change.
+const HISTORY_SIZE: usize = 512;
+/// An event with more agents than this becomes a reset, since reloading the list is cheaper.
 const MAX_UIDS: usize = 500;
 
-/// The number of a collection: the server's start, then a count.
+/// An event's position: the server epoch and a sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EventId {
     pub(crate) epoch: u64,
@@ -41,20 +40,20 @@ impl FromStr for EventId {
     }
 }
 
-/// What changes are told by name or identifier.
+/// A kind of resource whose changes are reported by name or id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Noun {
+pub enum ResourceKind {
     /// Configurations, by name.
     Configs,
     /// Hosts, by identifier.
     Hosts,
     /// Projects, by name.
     Projects,
-    /// Alerts, their rules, silences and channels. It names none.
+    /// Alerts, their rules, silences and channels. These events carry no names.
     Alerts,
 }
 
-impl Noun {
+impl ResourceKind {
     /// The name of the event.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -66,61 +65,61 @@ impl Noun {
     }
 }
 
-/// What a listener gets next.
+/// An event for a subscriber.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Next {
+pub enum HubEvent {
     /// These agents changed.
     Agents(EventId, Arc<[InstanceUid]>),
     /// These assignments changed.
     Assignments(EventId, Arc<[AssignmentId]>),
-    /// Things of these names or identifiers changed.
-    Named(EventId, Noun, Arc<[String]>),
+    /// The resources with these names or ids changed.
+    Named(EventId, ResourceKind, Arc<[String]>),
     /// Anything may have changed.
     Reset(EventId),
 }
 
-/// Collects and keeps.
+/// Coalesces changes into events and retains recent ones.
 #[derive(Debug)]
 pub struct Hub {
     epoch: u64,
     pending: Mutex<Pending>,
-    kept: Mutex<VecDeque<Kept>>,
+    history: Mutex<VecDeque<HistoryEntry>>,
     newest: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
 struct Pending {
     uids: BTreeSet<InstanceUid>,
-    /// More than is worth counting.
+    /// More than `MAX_UIDS` agents changed.
     overflow: bool,
     assignments: BTreeSet<AssignmentId>,
-    named: BTreeMap<Noun, BTreeSet<String>>,
+    named: BTreeMap<ResourceKind, BTreeSet<String>>,
 }
 
 #[derive(Debug, Clone)]
-struct Kept {
+struct HistoryEntry {
     seq: u64,
-    what: What,
+    change: Change,
 }
 
 #[derive(Debug, Clone)]
-enum What {
+enum Change {
     Agents(Arc<[InstanceUid]>),
-    /// Too many to name.
-    Anything,
+    /// Too many agents to list.
+    Overflow,
     Assignments(Arc<[AssignmentId]>),
-    Named(Noun, Arc<[String]>),
+    Named(ResourceKind, Arc<[String]>),
 }
 
 impl Hub {
-    /// A hub that numbers in this epoch.
+    /// Creates a hub whose event ids use this epoch.
     pub fn new(epoch: u64) -> Self {
-        Self { epoch, pending: Mutex::default(), kept: Mutex::default(), newest: watch::Sender::new(0) }
+        Self { epoch, pending: Mutex::default(), history: Mutex::default(), newest: watch::Sender::new(0) }
     }
 
-    /// Notes that agents changed.
+    /// Records that agents changed.
     pub fn changed(&self, uids: impl IntoIterator<Item = InstanceUid>) {
-        let Some(mut pending) = self.pending_if_heard() else { return };
+        let Some(mut pending) = self.pending_if_subscribed() else { return };
         for uid in uids {
             if pending.overflow {
                 return;
@@ -133,105 +132,105 @@ impl Hub {
         }
     }
 
-    /// Notes that more agents changed than can be named.
+    /// Records that more agents changed than can be listed.
     pub fn all_changed(&self) {
-        if let Some(mut pending) = self.pending_if_heard() {
+        if let Some(mut pending) = self.pending_if_subscribed() {
             pending.overflow = true;
         }
     }
 
-    /// Notes that assignments changed.
+    /// Records that assignments changed.
     pub fn assignments_changed(&self, ids: impl IntoIterator<Item = AssignmentId>) {
-        if let Some(mut pending) = self.pending_if_heard() {
+        if let Some(mut pending) = self.pending_if_subscribed() {
             pending.assignments.extend(ids);
         }
     }
 
-    /// Notes that configurations changed.
+    /// Records that configurations changed.
     pub fn configs_changed(&self, names: impl IntoIterator<Item = String>) {
-        self.named_changed(Noun::Configs, names);
+        self.named_changed(ResourceKind::Configs, names);
     }
 
-    /// Notes that hosts changed.
+    /// Records that hosts changed.
     pub fn hosts_changed(&self, ids: impl IntoIterator<Item = String>) {
-        self.named_changed(Noun::Hosts, ids);
+        self.named_changed(ResourceKind::Hosts, ids);
     }
 
-    /// Notes that projects changed.
+    /// Records that projects changed.
     pub fn projects_changed(&self, names: impl IntoIterator<Item = String>) {
-        self.named_changed(Noun::Projects, names);
+        self.named_changed(ResourceKind::Projects, names);
     }
 
-    /// Notes that alerts, their rules, silences or channels changed.
+    /// Records that alerts, their rules, silences or channels changed.
     pub fn alerts_changed(&self) {
-        self.named_changed(Noun::Alerts, []);
+        self.named_changed(ResourceKind::Alerts, []);
     }
 
-    fn named_changed(&self, noun: Noun, names: impl IntoIterator<Item = String>) {
-        if let Some(mut pending) = self.pending_if_heard() {
-            pending.named.entry(noun).or_default().extend(names);
+    fn named_changed(&self, kind: ResourceKind, names: impl IntoIterator<Item = String>) {
+        if let Some(mut pending) = self.pending_if_subscribed() {
+            pending.named.entry(kind).or_default().extend(names);
         }
     }
 
-    fn pending_if_heard(&self) -> Option<MutexGuard<'_, Pending>> {
-        if self.newest.receiver_count() == 0 && self.is_unheard() {
+    fn pending_if_subscribed(&self) -> Option<MutexGuard<'_, Pending>> {
+        if self.newest.receiver_count() == 0 && self.is_unused() {
             return None;
         }
         Some(self.pending.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Whether nobody ever listened: then there is nothing that anyone could resume.
-    fn is_unheard(&self) -> bool {
+    /// Whether no event was ever published, so that no subscriber could resume.
+    fn is_unused(&self) -> bool {
         *self.newest.borrow() == 0
     }
 
-    /// Ends a collection, if anything is in it. Called every [`COALESCE`].
+    /// Publishes the pending changes, if any. Called every `COALESCE_INTERVAL`.
     pub fn flush(&self) {
         let pending = std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
         let Pending { uids, overflow, assignments, named } = pending;
         let agents = match overflow {
-            true => Some(What::Anything),
-            false => (!uids.is_empty()).then(|| What::Agents(uids.into_iter().collect())),
+            true => Some(Change::Overflow),
+            false => (!uids.is_empty()).then(|| Change::Agents(uids.into_iter().collect())),
         };
         let assignments =
-            (!assignments.is_empty()).then(|| What::Assignments(assignments.into_iter().collect()));
-        let named = named.into_iter().map(|(noun, names)| What::Named(noun, names.into_iter().collect()));
-        for what in [agents, assignments].into_iter().flatten().chain(named) {
+            (!assignments.is_empty()).then(|| Change::Assignments(assignments.into_iter().collect()));
+        let named = named.into_iter().map(|(kind, names)| Change::Named(kind, names.into_iter().collect()));
+        for change in [agents, assignments].into_iter().flatten().chain(named) {
             let seq = *self.newest.borrow() + 1;
-            let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-            if kept.len() == KEPT {
-                kept.pop_front();
+            let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+            if history.len() == HISTORY_SIZE {
+                history.pop_front();
             }
-            kept.push_back(Kept { seq, what });
-            drop(kept);
+            history.push_back(HistoryEntry { seq, change });
+            drop(history);
             self.newest.send_replace(seq);
         }
     }
 
-    /// Listens for what comes. The second value is where the listener stands now.
-    pub fn listen(&self) -> (watch::Receiver<u64>, EventId) {
+    /// Subscribes to new events. Also returns the current position.
+    pub fn subscribe(&self) -> (watch::Receiver<u64>, EventId) {
         let receiver = self.newest.subscribe();
         let seq = *receiver.borrow();
         (receiver, EventId { epoch: self.epoch, seq })
     }
 
-    /// What follows `after`; `None` when nothing does yet.
-    pub fn next(&self, after: EventId) -> Option<Next> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        let newest = kept.back().map_or(0, |last| last.seq);
+    /// Returns the event that follows `after`, if there is one yet.
+    pub fn next(&self, after: EventId) -> Option<HubEvent> {
+        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let newest = history.back().map_or(0, |last| last.seq);
         if after.epoch != self.epoch || after.seq > newest {
-            return Some(Next::Reset(EventId { epoch: self.epoch, seq: newest }));
+            return Some(HubEvent::Reset(EventId { epoch: self.epoch, seq: newest }));
         }
         if after.seq == newest {
             return None;
         }
-        let next = kept.iter().find(|kept| kept.seq == after.seq + 1);
+        let next = history.iter().find(|entry| entry.seq == after.seq + 1);
         let id = EventId { epoch: self.epoch, seq: after.seq + 1 };
-        Some(match next.map(|kept| &kept.what) {
-            Some(What::Agents(uids)) => Next::Agents(id, uids.clone()),
-            Some(What::Assignments(ids)) => Next::Assignments(id, ids.clone()),
-            Some(What::Named(noun, names)) => Next::Named(id, *noun, names.clone()),
-            Some(What::Anything) | None => Next::Reset(EventId { epoch: self.epoch, seq: newest }),
+        Some(match next.map(|entry| &entry.change) {
+            Some(Change::Agents(uids)) => HubEvent::Agents(id, uids.clone()),
+            Some(Change::Assignments(ids)) => HubEvent::Assignments(id, ids.clone()),
+            Some(Change::Named(kind, names)) => HubEvent::Named(id, *kind, names.clone()),
+            Some(Change::Overflow) | None => HubEvent::Reset(EventId { epoch: self.epoch, seq: newest }),
         })
     }
 }
@@ -251,46 +250,49 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_collected_and_each_collection_has_its_number() {
+    fn changes_are_coalesced_into_numbered_events() {
         let hub = Hub::new(7);
-        let (_receiver, start) = hub.listen();
+        let (_receiver, start) = hub.subscribe();
         assert_eq!(hub.next(start), None);
         hub.changed([uid(2), uid(1), uid(2)]);
         assert_eq!(hub.next(start), None);
         hub.flush();
         hub.flush();
-        assert_eq!(hub.next(start), Some(Next::Agents(id(1), [uid(1), uid(2)].into())));
+        assert_eq!(hub.next(start), Some(HubEvent::Agents(id(1), [uid(1), uid(2)].into())));
         assert_eq!(hub.next(id(1)), None);
     }
 
     #[test]
-    fn who_was_away_resumes_and_who_was_away_too_long_starts_anew() {
+    fn subscriber_resumes_or_resets_when_too_far_behind() {
         let hub = Hub::new(7);
-        let (_receiver, start) = hub.listen();
-        for number in 0..KEPT as u16 + 1 {
+        let (_receiver, start) = hub.subscribe();
+        for number in 0..HISTORY_SIZE as u16 + 1 {
             hub.changed([uid(number)]);
             hub.flush();
         }
-        assert_eq!(hub.next(start), Some(Next::Reset(id(KEPT as u64 + 1))));
-        assert_eq!(hub.next(id(1)), Some(Next::Agents(id(2), [uid(1)].into())));
-        assert_eq!(hub.next(EventId { epoch: 6, seq: 1 }), Some(Next::Reset(id(KEPT as u64 + 1))));
-        assert_eq!(hub.next(id(9999)), Some(Next::Reset(id(KEPT as u64 + 1))));
+        assert_eq!(hub.next(start), Some(HubEvent::Reset(id(HISTORY_SIZE as u64 + 1))));
+        assert_eq!(hub.next(id(1)), Some(HubEvent::Agents(id(2), [uid(1)].into())));
+        assert_eq!(
+            hub.next(EventId { epoch: 6, seq: 1 }),
+            Some(HubEvent::Reset(id(HISTORY_SIZE as u64 + 1)))
+        );
+        assert_eq!(hub.next(id(9999)), Some(HubEvent::Reset(id(HISTORY_SIZE as u64 + 1))));
     }
 
     #[test]
-    fn a_flood_is_told_as_a_reset() {
+    fn overflow_becomes_reset() {
         let hub = Hub::new(7);
-        let (_receiver, start) = hub.listen();
+        let (_receiver, start) = hub.subscribe();
         hub.changed((0..=MAX_UIDS as u16 + 5).map(uid));
         hub.flush();
-        assert_eq!(hub.next(start), Some(Next::Reset(id(1))));
+        assert_eq!(hub.next(start), Some(HubEvent::Reset(id(1))));
     }
 
     #[test]
-    fn an_id_reads_back_and_junk_is_none() {
+    fn event_id_round_trips_and_rejects_invalid_input() {
         assert_eq!(id(12).to_string().parse(), Ok(id(12)));
-        for junk in ["", "1", "1-", "-1", "a-b", "1-2-3"] {
-            assert_eq!(junk.parse::<EventId>(), Err(()));
+        for invalid in ["", "1", "1-", "-1", "a-b", "1-2-3"] {
+            assert_eq!(invalid.parse::<EventId>(), Err(()));
         }
     }
 }

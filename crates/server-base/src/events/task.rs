@@ -1,13 +1,13 @@
-//! Ends a collection of live hints every quarter of a second.
+//! Flushes the event hub every 250 ms.
 
 use std::sync::Arc;
 
-use crate::events::{COALESCE, Hub};
+use crate::events::{COALESCE_INTERVAL, Hub};
 
 pub(crate) async fn run(hub: Arc<Hub>) {
-    let mut clock = crate::tasks::every(COALESCE);
+    let mut ticks = crate::tasks::every(COALESCE_INTERVAL);
     loop {
-        clock.tick().await;
+        ticks.tick().await;
         hub.flush();
     }
 }

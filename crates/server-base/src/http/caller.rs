@@ -1,5 +1,5 @@
-//! Who sent a request: a person with a session or a program with an API token. Handlers take a [`Caller`] as an
-//! argument, ask it with `require` for the role that they need, and let it begin their entry of the audit trail.
+//! The authenticated sender of a request: a user with a session, or a client with an API token. Handlers take a
+//! `Caller` as an extractor, check its role with `require`, and start their audit entry from it.
 
 use std::net::IpAddr;
 
@@ -12,27 +12,28 @@ use store::{Actor, ActorKind, AuditEntry};
 use super::client_address::Client;
 use super::context::Context;
 use super::problem::ApiError;
-use crate::auth::{Access, Presented, is_foreign};
+use crate::auth::{Access, PresentedSecret, is_cross_origin};
 use crate::clock;
 use crate::secrets::Sealer;
 
-/// Someone who was recognised; a write was proved to be meant.
+/// An authenticated caller. Writes have passed the CSRF checks.
 #[derive(Debug, Clone)]
 pub struct Caller {
     access: Access,
-    presented: Presented,
+    presented: PresentedSecret,
     address: IpAddr,
-    /// The server itself acts, under the token's label.
+    /// Whether this is an internal call by the server, named by the token's label.
     is_server: bool,
 }
 
-/// In a request's extensions: the route's rule admits callers that have a scope. Without it they are refused.
+/// Request extension that marks a route as open to scoped callers. Without it they are rejected.
 #[derive(Debug, Clone, Copy)]
 pub struct ScopesAdmitted;
 
 impl Caller {
-    /// An operator that stands for a task of this server. Put it in the extensions of a request that never leaves the process.
-    pub fn of_server(name: String) -> std::io::Result<Self> {
+    /// Creates an operator identity for an internal task. Put it in the extensions of a request that never leaves the
+    /// process.
+    pub fn internal(name: String) -> std::io::Result<Self> {
         let role = Role::Operator;
         let token = ApiToken {
             id: model::ApiTokenId(0),
@@ -46,57 +47,56 @@ impl Caller {
             last_used_at: None,
         };
         Ok(Self {
-            access: Access::Program(store::ApiAccess { token, role, scope: None }),
-            presented: Presented::Bearer(crate::auth::SessionSecret::generate()?),
+            access: Access::ApiToken(store::ApiAccess { token, role, scope: None }),
+            presented: PresentedSecret::Bearer(crate::auth::SessionSecret::generate()?),
             address: std::net::Ipv4Addr::UNSPECIFIED.into(),
             is_server: true,
         })
     }
 
-    /// Where the caller's role applies; `None`: everywhere.
+    /// The scope of the caller's role, or `None` if it is unrestricted.
     pub const fn scope(&self) -> Option<&Scope> {
         self.access.scope()
     }
 
     /// Whether the caller's role applies to a project.
-    pub fn sees_project(&self, name: &str) -> bool {
+    pub fn can_access_project(&self, name: &str) -> bool {
         self.scope().is_none_or(|scope| scope.allows_project(name))
     }
 
-    /// Whether it applies to a configuration.
-    pub fn sees_config(&self, name: &str) -> bool {
+    /// Whether the caller's role applies to a configuration.
+    pub fn can_access_config(&self, name: &str) -> bool {
         self.scope().is_none_or(|scope| scope.allows_config(name))
     }
 
-    /// Whether it applies to a host with these labels.
-    pub fn sees_host(&self, labels: &Labels) -> bool {
+    /// Whether the caller's role applies to a host with these labels.
+    pub fn can_access_host(&self, labels: &Labels) -> bool {
         self.scope().is_none_or(|scope| scope.allows_host(labels))
     }
 
-    /// Whether it applies to an agent with these labels.
-    pub fn sees_agent(&self, labels: &Labels) -> bool {
+    /// Whether the caller's role applies to an agent with these labels.
+    pub fn can_access_agent(&self, labels: &Labels) -> bool {
         self.scope().is_none_or(|scope| scope.allows_agent(labels))
     }
 
-    /// Refuses a caller that has a scope. `what` is the subject of the message.
-    pub fn require_unscoped(&self, what: &str) -> Result<(), ApiError> {
+    /// Rejects a scoped caller. `operation` is the subject of the error message.
+    pub fn require_unscoped(&self, operation: &str) -> Result<(), ApiError> {
         match self.scope() {
             None => Ok(()),
             Some(_) => Err(ApiError::forbidden(format!(
-                "{what} requires a role without a scope; `muster whoami` shows your scope"
+                "{operation} requires a role without a scope; `muster whoami` shows your scope"
             ))),
         }
     }
 
-    /// What the caller may do.
     pub const fn role(&self) -> Role {
         match &self.access {
-            Access::Person(session) => session.role,
-            Access::Program(access) => access.role,
+            Access::Session(session) => session.role,
+            Access::ApiToken(access) => access.role,
         }
     }
 
-    /// Refuses whoever has a lesser role.
+    /// Rejects a caller with a lower role.
     pub fn require(&self, needed: Role) -> Result<(), ApiError> {
         if self.role() >= needed {
             return Ok(());
@@ -126,69 +126,71 @@ impl Caller {
         }
     }
 
-    /// The user whose rights these are: the one who is logged in, or the API token's owner.
+    /// The logged-in user, or the API token's owner.
     pub fn user_name(&self) -> &str {
         match &self.access {
-            Access::Person(session) => &session.user_name,
-            Access::Program(access) => &access.token.owner,
+            Access::Session(session) => &session.user_name,
+            Access::ApiToken(access) => &access.token.owner,
         }
     }
 
-    /// The number of that user, where it is known: an API token knows its owner by name.
+    /// The user's id, or 0 for an API token, which knows its owner only by name.
     pub const fn user_id(&self) -> UserId {
         match &self.access {
-            Access::Person(session) => session.user,
-            Access::Program(_) => UserId(0),
+            Access::Session(session) => session.user,
+            Access::ApiToken(_) => UserId(0),
         }
     }
 
-    /// Who the author of a change is, in words: a user's name, or an API token's label and number.
+    /// The name recorded as the author of a change: a username, or an API token's label and id.
     pub fn name(&self) -> String {
         match &self.access {
-            Access::Person(session) => session.user_name.clone(),
-            Access::Program(access) if self.is_server => access.token.label.clone(),
-            Access::Program(access) => access.token.name(),
+            Access::Session(session) => session.user_name.clone(),
+            Access::ApiToken(access) if self.is_server => access.token.label.clone(),
+            Access::ApiToken(access) => access.token.name(),
         }
     }
 
-    /// The session of a person; refuses programs.
+    /// Returns the login session. Rejects API tokens.
     pub fn session(&self) -> Result<&Session, ApiError> {
         match &self.access {
-            Access::Person(session) => Ok(session),
-            Access::Program(_) => Err(ApiError::forbidden("this requires a login session, not an API token")),
+            Access::Session(session) => Ok(session),
+            Access::ApiToken(_) => {
+                Err(ApiError::forbidden("this requires a login session, not an API token"))
+            }
         }
     }
 
-    /// Refuses programs where a way into the API is made that would outlive their token: docs/decisions/0016.
-    pub fn require_person(&self) -> Result<(), ApiError> {
+    /// Rejects API tokens where a credential is created that would outlive them; see docs/decisions/0016.
+    pub fn require_session(&self) -> Result<(), ApiError> {
         match &self.access {
-            Access::Person(_) => Ok(()),
-            Access::Program(_) => Err(ApiError::forbidden(
+            Access::Session(_) => Ok(()),
+            Access::ApiToken(_) => Err(ApiError::forbidden(
                 "this requires a login session: an API token cannot create credentials that would outlive it",
             )),
         }
     }
 
-    /// The API token of a program.
+    /// The API token, if the caller used one.
     pub const fn api_token(&self) -> Option<&ApiToken> {
         match &self.access {
-            Access::Person(_) => None,
-            Access::Program(access) => Some(&access.token),
+            Access::Session(_) => None,
+            Access::ApiToken(access) => Some(&access.token),
         }
     }
 
-    /// What was shown.
-    pub const fn presented(&self) -> &Presented {
+    /// The secret that the request carried.
+    pub const fn presented(&self) -> &PresentedSecret {
         &self.presented
     }
 
-    /// The beginning of an entry: now, by this caller, from its address. `action` is `noun.verb`, `object` is
-    /// `noun/name`.
+    /// Starts an audit entry with the current time, this caller and its address. `action` is `noun.verb`, and `object`
+    /// is `noun/name`.
     pub fn entry(&self, action: &'static str, object: impl Into<String>) -> AuditEntry {
         let kind = match &self.access {
-            Access::Person(_) => ActorKind::User,
-            Access::Program(_) if self.is_server => ActorKind::System,
-            Access::Program(_) => ActorKind::Token,
+            Access::Session(_) => ActorKind::User,
+            Access::ApiToken(_) if self.is_server => ActorKind::System,
+            Access::ApiToken(_) => ActorKind::Token,
         };
         AuditEntry {
             at: clock::now(),
@@ -208,21 +210,21 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let context = state.as_ref();
-        // Something around the handler may have asked already.
-        if let Some(known) = parts.extensions.get::<Self>() {
-            return Ok(known.clone());
+        // Middleware may have authenticated the request already.
+        if let Some(cached) = parts.extensions.get::<Self>() {
+            return Ok(cached.clone());
         }
         let Client { address, secure: _ } = Client::from_request_parts(parts, context).await?;
-        let presented = Presented::find(&parts.headers).ok_or_else(ApiError::not_logged_in)?;
-        let access = Access::of(&context.store, &presented, clock::now()).await?;
+        let presented = PresentedSecret::find(&parts.headers).ok_or_else(ApiError::not_logged_in)?;
+        let access = Access::authenticate(&context.store, &presented, clock::now()).await?;
         let access = access.ok_or_else(ApiError::not_logged_in)?;
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         if !is_read && !presented.may_write(&parts.headers) {
             return Err(ApiError::csrf());
         }
-        let by_itself = matches!(presented, Presented::Cookie(_));
-        if !is_read && by_itself && is_foreign(&parts.headers, &context.about.public_url) {
-            return Err(ApiError::foreign());
+        let is_cookie = matches!(presented, PresentedSecret::Cookie(_));
+        if !is_read && is_cookie && is_cross_origin(&parts.headers, &context.info.public_url) {
+            return Err(ApiError::cross_origin());
         }
         let caller = Self { access, presented, address: address.ip(), is_server: false };
         if parts.extensions.get::<ScopesAdmitted>().is_none() {

@@ -1,5 +1,5 @@
-//! Where a request really came from. `X-Forwarded-For` and `X-Forwarded-Proto` are believed only from addresses
-//! that the operator named with --trusted-proxy; from anyone else they are ignored.
+//! Resolves a request's client address. `X-Forwarded-For` and `X-Forwarded-Proto` are trusted only from addresses
+//! listed in `--trusted-proxy`.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -10,17 +10,17 @@ use ipnet::IpNet;
 #[derive(Debug, Clone, Default)]
 pub struct TrustedProxies(Vec<IpNet>);
 
-/// The far end of a request.
+/// The originating client of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Client {
-    /// Its address. Port 0 where a proxy told only the address.
+    /// The port is 0 if a proxy reported only the IP address.
     pub address: SocketAddr,
-    /// Whether a trusted proxy says that it came over TLS.
+    /// Whether a trusted proxy reports that the request arrived over TLS.
     pub secure: bool,
 }
 
 impl TrustedProxies {
-    /// Reads addresses and networks such as `10.0.0.0/8`. The error names what cannot be read.
+    /// Parses addresses and networks such as `10.0.0.0/8`. The error names the invalid entry.
     pub fn parse(texts: &[String]) -> Result<Self, String> {
         let networks = texts.iter().map(|text| {
             parse_network(text.trim())
@@ -29,12 +29,12 @@ impl TrustedProxies {
         networks.collect::<Result<_, _>>().map(Self)
     }
 
-    /// Whether an address is that of a proxy.
+    /// Whether an address belongs to a trusted proxy.
     pub fn trusts(&self, address: IpAddr) -> bool {
         self.0.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
-    /// The far end of a request that came from `peer` with these headers.
+    /// Resolves the client of a request from `peer` with these headers.
     pub fn client(&self, peer: SocketAddr, headers: &HeaderMap) -> Client {
         if !self.trusts(peer.ip()) {
             return Client { address: peer, secure: false };
@@ -47,7 +47,7 @@ impl TrustedProxies {
         Client { address: self.forwarded(headers).unwrap_or(peer), secure }
     }
 
-    /// The last address of the chain that no proxy of ours has: what stands before it was written by strangers.
+    /// Returns the last untrusted address in the chain. Entries before it could be forged.
     fn forwarded(&self, headers: &HeaderMap) -> Option<SocketAddr> {
         let lines: Vec<&str> =
             headers.get_all("x-forwarded-for").into_iter().filter_map(|line| line.to_str().ok()).collect();
@@ -94,30 +94,30 @@ mod tests {
     }
 
     #[test]
-    fn headers_of_a_stranger_are_ignored() {
+    fn ignores_headers_from_untrusted_peer() {
         let forged = [("x-forwarded-for", "10.9.9.9"), ("x-forwarded-proto", "https")];
         assert_eq!(client(&["10.0.0.0/8"], "192.0.2.1:9", &forged), ("192.0.2.1".to_owned(), false));
         assert_eq!(client(&[], "127.0.0.1:9", &forged), ("127.0.0.1".to_owned(), false));
     }
 
     #[test]
-    fn the_last_hop_that_is_no_proxy_of_ours_is_the_client_whatever_it_wrote_itself() {
+    fn client_is_last_untrusted_hop() {
         let headers = [("x-forwarded-for", "1.2.3.4, 198.51.100.7"), ("x-forwarded-for", "10.0.0.2")];
         assert_eq!(client(&["10.0.0.0/8"], "10.0.0.1:9", &headers).0, "198.51.100.7");
         assert_eq!(client(&["10.0.0.1"], "10.0.0.1:9", &headers).0, "10.0.0.2");
         assert_eq!(client(&["10.0.0.1"], "[::ffff:10.0.0.1]:9", &headers).0, "10.0.0.2");
-        let junk = [("x-forwarded-for", "198.51.100.7, unknown")];
-        assert_eq!(client(&["10.0.0.1"], "10.0.0.1:9", &junk).0, "10.0.0.1");
+        let malformed = [("x-forwarded-for", "198.51.100.7, unknown")];
+        assert_eq!(client(&["10.0.0.1"], "10.0.0.1:9", &malformed).0, "10.0.0.1");
     }
 
     #[test]
-    fn the_scheme_that_the_nearest_proxy_saw_counts() {
+    fn uses_scheme_from_nearest_proxy() {
         let headers = [("x-forwarded-proto", "http, https"), ("x-forwarded-for", "[2001:db8::1]:80")];
         assert_eq!(client(&["::1/128"], "[::1]:9", &headers), ("2001:db8::1".to_owned(), true));
     }
 
     #[test]
-    fn what_is_no_network_is_named() {
+    fn error_names_invalid_network() {
         for text in ["", "10.0.0.0/33", "::/129", "example.org", "10.0.0.0/x", "/8"] {
             let error = TrustedProxies::parse(&[text.to_owned()]).unwrap_err();
             assert!(error.contains(&format!("{text:?}")), "{error}");

@@ -1,4 +1,4 @@
-//! What the handlers work with: made once when the server begins to serve.
+//! Shared state for handlers, created once at startup.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,7 +19,7 @@ use crate::tasks::stopped;
 #[derive(Debug, Clone)]
 pub struct Context(Arc<Inner>);
 
-/// What a context holds.
+/// The fields of a `Context`.
 #[derive(Debug)]
 pub struct Inner {
     /// The database.
@@ -42,25 +42,25 @@ pub struct Inner {
     pub certificates: Option<Arc<CertificateSource>>,
     /// When the server started.
     pub started: Instant,
-    /// Rises whenever someone may do less than before: streams then look at their caller again.
-    pub less_access: watch::Sender<u64>,
-    /// Turns true when the server stops: streams end then.
+    /// Incremented whenever access may have been reduced, so that streams recheck their caller.
+    pub access_changed: watch::Sender<u64>,
+    /// Set to true at shutdown, which ends streams.
     pub stopping: watch::Receiver<bool>,
     /// Version and public addresses.
-    pub about: About,
+    pub info: ServerMetadata,
 }
 
-/// What the server says of itself.
+/// Static information about the server.
 #[derive(Debug, Clone)]
-pub struct About {
+pub struct ServerMetadata {
     /// The version of this binary.
     pub version: String,
-    /// When the data was restored from a back-up, RFC 3339.
+    /// When the data was restored from a backup, in RFC 3339.
     pub restored_at: Option<String>,
     /// SHA-256 of the built-in CA's public key.
     pub ca_fingerprint: Option<String>,
-    /// The certificate of our own authority.
-    pub authority_pem: Option<String>,
+    /// The built-in CA's certificate.
+    pub ca_pem: Option<String>,
     /// The URL that agents connect to.
     pub opamp_endpoint: String,
     /// The URL of the console and API.
@@ -86,9 +86,9 @@ impl Context {
         Self(Arc::new(inner))
     }
 
-    /// Tells streams that someone may do less than before.
-    pub fn access_was_taken(&self) {
-        self.less_access.send_modify(|count| *count += 1);
+    /// Notifies streams that access may have been reduced.
+    pub fn notify_access_changed(&self) {
+        self.access_changed.send_modify(|count| *count += 1);
     }
 }
 

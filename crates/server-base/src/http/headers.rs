@@ -1,16 +1,16 @@
-//! Headers that every answer carries: nothing from outside may run in the console, nobody may frame it, nothing of
-//! the API may be kept by a cache.
+//! Security headers for every response: no external content in the console, no framing, and no caching of API
+//! responses.
 
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::Response;
 
-/// Only what the binary holds; no inline script or style (console rule 12).
+/// Allows only the assets embedded in the binary; no inline script or style (console rule 12).
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; font-src 'self'; \
     connect-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
-const ALWAYS: [(HeaderName, &str); 6] = [
+const SECURITY_HEADERS: [(HeaderName, &str); 6] = [
     (header::CONTENT_SECURITY_POLICY, POLICY),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::X_FRAME_OPTIONS, "DENY"),
@@ -19,13 +19,13 @@ const ALWAYS: [(HeaderName, &str); 6] = [
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
-/// Adds them.
+/// Middleware that adds the security headers.
 pub async fn secure(request: Request, next: Next) -> Response {
     let first = request.uri().path().trim_start_matches('/').split('/').next();
     let is_api = first.is_some_and(|first| first.eq_ignore_ascii_case("api"));
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
-    for (name, value) in ALWAYS {
+    for (name, value) in SECURITY_HEADERS {
         headers.insert(name, HeaderValue::from_static(value));
     }
     if is_api {

@@ -1,5 +1,5 @@
-//! The API's description in OpenAPI 3.1. It is made from the handlers and types that the router serves, so it cannot
-//! say anything else; docs/api/openapi.json is a copy that a test keeps fresh.
+//! The OpenAPI 3.1 document. It is generated from the router's handlers and types, so it cannot drift from them. A test
+//! keeps the copy in docs/api/openapi.json up to date.
 
 use api::Problem;
 use axum::Extension;
@@ -16,7 +16,7 @@ use super::idempotency::KEY;
 use super::preconditions::VERSIONED;
 use crate::auth::{COOKIE, CSRF_HEADER};
 
-/// Where the API is.
+/// The API's base path.
 pub const BASE: &str = "/api/v1";
 
 #[derive(OpenApi)]
@@ -35,11 +35,11 @@ pub const BASE: &str = "/api/v1";
         (name = "server", description = "Server information.")
     )
 )]
-struct Frame;
+struct BaseDocument;
 
-/// What the document says before any route is added.
-pub fn frame() -> Document {
-    let mut document = Frame::openapi();
+/// Returns the document without any routes.
+pub fn base_document() -> Document {
+    let mut document = BaseDocument::openapi();
     let components = document.components.get_or_insert_default();
     let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer);
     let bearer = bearer.description(Some("A session token (muster login) or an API token."));
@@ -52,16 +52,16 @@ pub fn frame() -> Document {
     document
 }
 
-/// Adds what is true of every operation.
+/// Adds the parameters and error response that operations share.
 pub fn complete(mut document: Document) -> Document {
     for item in document.paths.paths.values_mut() {
         for (method, operation) in operations(item) {
-            // A login has no caller yet whose key it could be.
+            // A login has no caller yet to scope the key to.
             if method == HttpMethod::Post && operation.operation_id.as_deref() != Some("log_in") {
-                operation.parameters.get_or_insert_default().push(key().into());
+                operation.parameters.get_or_insert_default().push(idempotency_key_parameter().into());
             }
             if operation.operation_id.as_deref().is_some_and(|id| VERSIONED.contains(&id)) {
-                operation.parameters.get_or_insert_default().push(version().into());
+                operation.parameters.get_or_insert_default().push(if_match_parameter().into());
             }
             let content = ContentBuilder::new().schema(Some(Ref::from_schema_name(Problem::name())));
             let problem = ResponseBuilder::new()
@@ -73,18 +73,18 @@ pub fn complete(mut document: Document) -> Document {
     document
 }
 
-fn version() -> Parameter {
+fn if_match_parameter() -> Parameter {
     let text = ObjectBuilder::new().schema_type(Type::String);
-    let told = "ETag of the version to modify. Returns 412 if the current version differs.";
+    let description = "ETag of the version to modify. Returns 412 if the current version differs.";
     ParameterBuilder::new()
         .name("if-match")
         .parameter_in(ParameterIn::Header)
-        .description(Some(told))
+        .description(Some(description))
         .schema(Some(text.build()))
         .build()
 }
 
-fn key() -> Parameter {
+fn idempotency_key_parameter() -> Parameter {
     let text = ObjectBuilder::new().schema_type(Type::String).min_length(Some(1)).max_length(Some(128));
     ParameterBuilder::new()
         .name(KEY)
@@ -109,18 +109,20 @@ pub fn operations(item: &mut PathItem) -> impl Iterator<Item = (HttpMethod, &mut
 /// This document.
 #[utoipa::path(get, path = "/openapi.json", operation_id = "describe_api", tag = "server", security(()),
     responses((status = OK, description = "This document.", body = serde_json::Value)))]
-pub async fn show(Extension(Text(document)): Extension<Text>) -> impl IntoResponse {
+pub async fn show(
+    Extension(SerializedDocument(document)): Extension<SerializedDocument>,
+) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, "application/json")], document)
 }
 
-/// The document as it is sent.
+/// The serialized document.
 #[derive(Debug, Clone)]
-pub struct Text(Bytes);
+pub struct SerializedDocument(Bytes);
 
-impl Text {
+impl SerializedDocument {
     /// Serializes the document.
-    pub fn of(document: &Document) -> Self {
-        // Plain structs with text as keys always become JSON.
+    pub fn new(document: &Document) -> Self {
+        // Serializing plain structs with string keys cannot fail.
         Self(serde_json::to_vec(document).unwrap_or_default().into())
     }
 }

@@ -1,5 +1,5 @@
-//! If-Match on what has no versions. A change that is meant for one version must not be carried out where nothing can
-//! be compared: it is refused, as one for a version that does not exist. Where versions are compared: `version`.
+//! Rejects `If-Match` on unversioned resources. A conditional change must not be applied where the condition cannot be
+//! checked, so it fails as if the version did not exist. For versioned resources, see `version`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use utoipa::openapi::path::HttpMethod;
 use super::openapi::operations;
 use super::problem::ApiError;
 
-/// The operations that compare versions, by their ids. The document says so of them.
+/// Ids of the operations that support `If-Match`. The OpenAPI document marks them.
 pub const VERSIONED: [&str; 14] = [
     "abort_assignment",
     "approve_stage",
@@ -33,13 +33,13 @@ pub const VERSIONED: [&str; 14] = [
     "set_labels",
 ];
 
-/// Methods and paths of these operations.
+/// Methods and paths of the `VERSIONED` operations.
 #[derive(Debug, Clone)]
 pub struct Versioned(Arc<BTreeSet<(&'static str, String)>>);
 
 impl Versioned {
     /// Collects the operations that accept `If-Match`.
-    pub fn of(document: &OpenApi) -> Self {
+    pub fn from_document(document: &OpenApi) -> Self {
         let mut found = BTreeSet::new();
         for (path, item) in &document.paths.paths {
             for (method, operation) in operations(&mut item.clone()) {
@@ -62,15 +62,15 @@ const fn name(method: &HttpMethod) -> &'static str {
     }
 }
 
-/// Refuses a change for one version of what has none. `*` means any version, and is taken.
-pub async fn gate(
+/// Middleware that rejects a conditional write to an unversioned resource. `If-Match: *` is allowed.
+pub async fn reject_unversioned(
     Extension(Versioned(versioned)): Extension<Versioned>,
     request: Request,
     next: Next,
 ) -> Response {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
-    let wants = request.headers().get(header::IF_MATCH).is_some_and(|tag| tag.as_bytes() != b"*");
-    if wants && !is_read {
+    let is_conditional = request.headers().get(header::IF_MATCH).is_some_and(|tag| tag.as_bytes() != b"*");
+    if is_conditional && !is_read {
         let path = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
         if !versioned.iter().any(|(method, known)| *method == request.method().as_str() && known == path) {
             let detail = "this resource is not versioned; remove the If-Match header";

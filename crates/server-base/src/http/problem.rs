@@ -1,4 +1,4 @@
-//! Errors as problem details (RFC 9457). Every error of the API, whoever finds it, has this shape.
+//! Errors as problem details (RFC 9457). Every API error has this format.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use store::StoreError;
 
-/// What a handler answers instead of a result.
+/// An API error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiError {
     status: StatusCode,
@@ -24,47 +24,46 @@ impl ApiError {
         Self { status, kind, detail, field: None, retry_after: None, problems: Vec::new() }
     }
 
-    /// What went wrong.
+    /// The error message.
     pub fn detail(&self) -> &str {
         &self.detail
     }
 
-    /// 400: a query parameter or path part is wrong.
+    /// 400: invalid query or path parameter.
     pub fn parameter(field: impl Into<String>, detail: impl Into<String>) -> Self {
         let error = Self::new(StatusCode::BAD_REQUEST, "bad-parameter", detail.into());
         Self { field: Some(field.into()), ..error }
     }
 
-    /// 400: the body is no JSON.
+    /// 400: the body is not valid JSON.
     pub fn malformed(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "malformed-body", detail.into())
     }
 
-    /// 401: nobody is logged in.
+    /// 401: not authenticated.
     pub fn not_logged_in() -> Self {
         let detail = "log in first: the session is missing, expired or revoked";
         Self::new(StatusCode::UNAUTHORIZED, "not-logged-in", detail.to_owned())
     }
 
-    /// 401: no host token, or one that is not good (CONNECT-8).
+    /// 401: the host token is missing or invalid (CONNECT-8).
     pub fn not_a_host() -> Self {
         let detail = "the host token is missing, unknown, revoked or expired; join the machine again";
         Self::new(StatusCode::UNAUTHORIZED, "not-a-host", detail.to_owned())
     }
 
-    /// 401: a login that failed.
+    /// 401: failed login.
     pub fn wrong_login() -> Self {
         let detail = "incorrect username or password";
         Self::new(StatusCode::UNAUTHORIZED, "wrong-login", detail.to_owned())
     }
 
-    /// 401: a second factor, an identity provider's answer or a CI job's token is missing or not accepted.
+    /// 401: a second factor, an identity provider's response or a CI job's token is missing or invalid.
     pub fn unauthorized(kind: &'static str, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::UNAUTHORIZED, kind, detail.into())
     }
 
-    /// The same as 422 that names the field, if it is [`Self::wrong_login`]: the caller is logged in, only the
-    /// password that came with the request is wrong.
+    /// Converts `wrong_login` to a 422 on `field`, for a logged-in caller who sent an incorrect password.
     pub fn or_wrong_password(self, field: &str) -> Self {
         match self.kind {
             "wrong-login" => Self::unprocessable(Some(field.to_owned()), "incorrect password"),
@@ -78,8 +77,8 @@ impl ApiError {
         Self::new(StatusCode::FORBIDDEN, "csrf", detail.to_owned())
     }
 
-    /// 403: a write that a page of another site sent.
-    pub fn foreign() -> Self {
+    /// 403: a cross-origin write.
+    pub fn cross_origin() -> Self {
         let detail = "cookie-authenticated writes must come from the console's origin; if a proxy \
              rewrites Host, start the server with --public-url";
         Self::new(StatusCode::FORBIDDEN, "csrf", detail.to_owned())
@@ -106,12 +105,12 @@ impl ApiError {
         Self::new(StatusCode::CONFLICT, "conflict", detail.into())
     }
 
-    /// 409: what was to be built upon is not the newest any more.
+    /// 409: the change is based on an outdated version.
     pub fn outdated(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, "changed-meanwhile", detail.into())
     }
 
-    /// 409: the same request, sent a moment ago, is still being worked on.
+    /// 409: an identical request is still in progress.
     pub fn in_progress() -> Self {
         let detail = "the same request is still in progress; retry to get its response".to_owned();
         let error = Self::new(StatusCode::CONFLICT, "in-progress", detail);
@@ -125,7 +124,7 @@ impl ApiError {
         Self { field: Some("idempotency-key".to_owned()), ..error }
     }
 
-    /// 412: If-Match names another version.
+    /// 412: `If-Match` names another version.
     pub fn changed(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::PRECONDITION_FAILED, "changed-meanwhile", detail.into())
     }
@@ -142,13 +141,13 @@ impl ApiError {
         Self::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "not-json", detail.to_owned())
     }
 
-    /// 422: JSON, but not what is asked for here.
+    /// 422: valid JSON with invalid content.
     pub fn unprocessable(field: Option<String>, detail: impl Into<String>) -> Self {
         let error = Self::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid-body", detail.into());
         Self { field, ..error }
     }
 
-    /// The same with what is wrong in which file.
+    /// Attaches per-file problems.
     #[must_use]
     pub fn with_problems(self, problems: Vec<ConfigProblem>) -> Self {
         Self { problems, ..self }
@@ -167,7 +166,7 @@ impl ApiError {
         Self { retry_after: Some(wait), ..error }
     }
 
-    /// 500: our fault. The cause is in the log, not in the answer.
+    /// 500: internal error. The cause is logged, not returned.
     pub fn internal(error: &(dyn std::error::Error + 'static)) -> Self {
         tracing::error!(error, "API request failed");
         let detail = "internal server error; see the server log".to_owned();
@@ -195,7 +194,7 @@ impl From<StoreError> for ApiError {
     }
 }
 
-/// Rounded up, so that nobody comes too early.
+/// Rounded up, so that clients do not retry too early.
 fn seconds(wait: Duration) -> u64 {
     u64::try_from(wait.as_millis().div_ceil(1000)).unwrap_or(u64::MAX).max(1)
 }

@@ -1,5 +1,5 @@
-//! What handlers ask of a request: from where it came, with which body and parameters; who sent it is in `caller`.
-//! Whatever is wrong is answered with problem details.
+//! Extractors for a request's client address, body and parameters; see `caller` for authentication. Rejections are
+//! problem details.
 
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, FailedToBufferBody};
@@ -12,9 +12,9 @@ use super::context::Context;
 use super::problem::ApiError;
 use super::serve::PeerAddress;
 
-/// The longest body that a resource takes.
+/// Default body size limit.
 pub const MAX_BODY: usize = 64 * 1024;
-/// The longest body with the files of a configuration: they have up to 1 MiB, and JSON writes some of it longer.
+/// Size limit for bodies with configuration files, which total up to 1 MiB before JSON escaping.
 const MAX_LARGE_BODY: usize = 4 * 1024 * 1024;
 
 impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Client {
@@ -32,7 +32,7 @@ impl<S: AsRef<Context> + Sync> FromRequestParts<S> for Client {
     }
 }
 
-/// The one variable part of a path.
+/// A single path parameter.
 pub struct PathPart(pub String);
 
 impl<S: Send + Sync> FromRequestParts<S> for PathPart {
@@ -46,7 +46,7 @@ impl<S: Send + Sync> FromRequestParts<S> for PathPart {
     }
 }
 
-/// The variable parts of a path.
+/// Several path parameters.
 pub struct PathParts<T>(pub T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathParts<T> {
@@ -60,7 +60,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathPar
     }
 }
 
-/// A JSON body with files in it.
+/// A JSON body that contains files.
 pub struct LargeBody<T>(pub T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for LargeBody<T> {
@@ -74,10 +74,10 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for LargeBody<T> {
     }
 }
 
-/// The longest body with Compose files, secrets and configurations.
+/// Size limit for bodies with Compose files, secrets and configs.
 const MAX_HUGE_BODY: usize = 16 * 1024 * 1024;
 
-/// A JSON body with a whole project in it.
+/// A JSON body that contains a whole project.
 pub struct HugeBody<T>(pub T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for HugeBody<T> {
@@ -128,22 +128,22 @@ fn invalid(error: &serde_json::Error) -> ApiError {
 
 /// serde names a field in backticks where one is missing or unknown.
 fn named_field(text: &str) -> Option<String> {
-    let about_a_field = text.starts_with("missing field") || text.starts_with("unknown field");
-    about_a_field.then(|| text.split('`').nth(1).map(str::to_owned)).flatten()
+    let names_field = text.starts_with("missing field") || text.starts_with("unknown field");
+    names_field.then(|| text.split('`').nth(1).map(str::to_owned)).flatten()
 }
 
-/// Longest label, in characters.
+/// Maximum label length, in characters.
 const MAX_LABEL: usize = 100;
 
-/// A name that someone gives to a thing, in the field `field` of a body: see [`model::name::label`].
+/// Validates a user-supplied label in the body field `field`; see `model::name::label`.
 pub fn label(field: &str, text: &str) -> Result<String, ApiError> {
-    let refused = |error: model::name::InvalidLabel| {
+    let to_error = |error: model::name::InvalidLabel| {
         ApiError::unprocessable(Some(field.to_owned()), format!("{field} {error}"))
     };
-    model::name::label(text, MAX_LABEL).map(str::to_owned).map_err(refused)
+    model::name::label(text, MAX_LABEL).map(str::to_owned).map_err(to_error)
 }
 
-/// The query parameters, each with its name. Unknown and repeated ones are refused by whoever reads them.
+/// Query parameters as name-value pairs. Call `only` to reject unknown and duplicate ones.
 pub struct Parameters(Vec<(String, String)>);
 
 impl<S: Send + Sync> FromRequestParts<S> for Parameters {
@@ -157,45 +157,45 @@ impl<S: Send + Sync> FromRequestParts<S> for Parameters {
 }
 
 impl Parameters {
-    /// Refuses parameters that are not among `known`, and those that occur twice.
+    /// Rejects parameters that are not in `known`, and duplicates.
     pub fn only(self, known: &[&str]) -> Result<Self, ApiError> {
-        for (place, (name, _)) in self.0.iter().enumerate() {
+        for (index, (name, _)) in self.0.iter().enumerate() {
             if !known.contains(&name.as_str()) {
                 let name: String = name.chars().take(64).collect();
                 let detail = format!("unknown parameter {name:?}; expected one of: {}", known.join(", "));
                 return Err(ApiError::parameter(name, detail));
             }
-            if self.0[..place].iter().any(|(earlier, _)| earlier == name) {
+            if self.0[..index].iter().any(|(earlier, _)| earlier == name) {
                 return Err(ApiError::parameter(name, format!("duplicate parameter {name}")));
             }
         }
         Ok(self)
     }
 
-    /// The value of a parameter; an empty one counts as not given.
+    /// Returns a parameter's value. An empty value counts as absent.
     pub fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = self.0.iter().find(|(candidate, _)| candidate == name)?;
         (!value.is_empty()).then_some(value)
     }
 
-    /// How many items a page has.
+    /// Parses the page size.
     pub fn limit(&self) -> Result<u32, ApiError> {
         let read = |text: &str| text.parse().ok().filter(|limit| (1..=500).contains(limit));
         Ok(self.parse("limit", "a number from 1 to 500", read)?.unwrap_or(100))
     }
 
-    /// The value of a parameter as another type; `words` says what it may be.
+    /// Parses a parameter. `expected` describes valid values for the error message.
     pub fn parse<T>(
         &self,
         name: &str,
-        words: &str,
+        expected: &str,
         read: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, ApiError> {
         let Some(text) = self.get(name) else { return Ok(None) };
-        let wrong = || {
+        let invalid_value = || {
             let text: String = text.chars().take(64).collect();
-            ApiError::parameter(name, format!("invalid {name} {text:?}; it must be {words}"))
+            ApiError::parameter(name, format!("invalid {name} {text:?}; it must be {expected}"))
         };
-        read(text).map(Some).ok_or_else(wrong)
+        read(text).map(Some).ok_or_else(invalid_value)
     }
 }

@@ -1,4 +1,4 @@
-//! Sockets of console and API: TLS, HTTP/1.1 and HTTP/2, limits in time, an end in good order.
+//! The listener for the console and API: TLS, HTTP/1.1 and HTTP/2, timeouts and graceful shutdown.
 
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -26,28 +26,28 @@ use tower::ServiceExt;
 use super::client_address::TrustedProxies;
 use crate::tasks::stopped;
 
-/// How long a handshake, and the headers of the first request, may take.
-const PATIENCE: Duration = Duration::from_secs(15);
-/// How long an unused connection lives. Longer than any answer takes to make or fetch, and than a load balancer keeps
-/// an idle connection, which it could otherwise reuse just as we close it.
-const IDLE: Duration = Duration::from_secs(120);
+/// Timeout for the handshake and for the headers of the first request.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Idle timeout. Longer than any response takes to produce or download, and than a load balancer's idle timeout, so
+/// that it does not reuse a connection just as we close it.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Room for a package signature in a query.
 const MAX_HEADERS: u32 = 80 << 10;
-/// Connections that can be open at once: people and scripts, not agents.
+/// Maximum number of open connections. These are users and scripts, not agents.
 const MAX_CONNECTIONS: usize = 2048;
-/// How long open requests may take to end at shutdown.
-const DRAIN: Duration = Duration::from_secs(3);
-/// How long to wait when the process has no descriptor left.
-const OUT_OF_DESCRIPTORS: Duration = Duration::from_millis(100);
+/// How long open requests may take to finish at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Delay before accepting again after running out of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The first byte of a TLS connection: a handshake record (RFC 8446, section 5.1).
 const TLS_HANDSHAKE: u8 = 22;
 
-/// Where a connection came from, as the socket or a trusted PROXY protocol header says.
+/// A connection's peer address, from the socket or a trusted PROXY protocol header.
 #[derive(Debug, Clone, Copy)]
 pub struct PeerAddress(pub SocketAddr);
 
-/// Serves until `shutdown` is true, then lets open requests end.
+/// Serves until `shutdown` is true, then drains open requests.
 pub async fn serve(
     listener: TcpListener,
     tls: Option<Arc<ServerConfig>>,
@@ -55,10 +55,10 @@ pub async fn serve(
     router: Router,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let no_descriptor = Seldom::new();
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let fd_warning = Seldom::new();
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else { break };
+        let Ok(permit) = permits.clone().acquire_owned().await else { break };
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             () = stopped(&mut shutdown) => break,
@@ -67,7 +67,7 @@ pub async fn serve(
             Ok(accepted) => accepted,
             Err(error) => {
                 if matches!(error.raw_os_error(), Some(23 | 24)) {
-                    if let Some(times) = no_descriptor.count() {
+                    if let Some(times) = fd_warning.count() {
                         tracing::warn!(
                             %error,
                             times,
@@ -75,23 +75,24 @@ pub async fn serve(
                              logged); raise the open file limit (ulimit -n)"
                         );
                     }
-                    tokio::time::sleep(OUT_OF_DESCRIPTORS).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
                 continue;
             }
         };
         let is_proxy = proxies.trusts(peer.ip());
-        let connection = welcome(stream, peer, is_proxy, tls.clone(), router.clone(), shutdown.clone());
+        let connection =
+            accept_connection(stream, peer, is_proxy, tls.clone(), router.clone(), shutdown.clone());
         tokio::spawn(async move {
             connection.await;
-            drop(place);
+            drop(permit);
         });
     }
     let all = u32::try_from(MAX_CONNECTIONS).unwrap_or(u32::MAX);
-    let _ = tokio::time::timeout(DRAIN, places.acquire_many(all)).await;
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, permits.acquire_many(all)).await;
 }
 
-async fn welcome(
+async fn accept_connection(
     mut stream: TcpStream,
     mut peer: SocketAddr,
     is_proxy: bool,
@@ -101,18 +102,19 @@ async fn welcome(
 ) {
     let _ = stream.set_nodelay(true);
     if is_proxy {
-        let Ok(Ok(client)) = tokio::time::timeout(PATIENCE, proxy_protocol::read_header(&mut stream)).await
+        let Ok(Ok(client)) =
+            tokio::time::timeout(HANDSHAKE_TIMEOUT, proxy_protocol::read_header(&mut stream)).await
         else {
             return tracing::debug!(%peer, "cannot read the PROXY protocol header");
         };
         peer = client.unwrap_or(peer);
     }
-    let usage = || Arc::new(Usage::new(PATIENCE, IDLE));
+    let usage = || Arc::new(Activity::new(HANDSHAKE_TIMEOUT, IDLE_TIMEOUT));
     match tls {
         None => connection(stream, peer, router, usage(), shutdown).await,
         Some(config) => {
             let Some(stream) = expect_tls(stream).await else { return };
-            match tokio::time::timeout(PATIENCE, TlsAcceptor::from(config).accept(stream)).await {
+            match tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
                 Ok(Ok(stream)) => connection(stream, peer, router, usage(), shutdown).await,
                 _ => tracing::debug!(%peer, "the TLS handshake failed"),
             }
@@ -120,23 +122,23 @@ async fn welcome(
     }
 }
 
-/// Whoever speaks plain HTTP to the TLS port is told so; most often it is a person who typed http:// for https://.
+/// Responds with 400 to plain HTTP on the TLS port, which is usually a mistyped `http://`.
 async fn expect_tls(mut stream: TcpStream) -> Option<TcpStream> {
     let mut first = [0];
-    let looked = tokio::time::timeout(PATIENCE, stream.peek(&mut first)).await;
-    if !matches!(looked, Ok(Ok(1))) || first[0] == TLS_HANDSHAKE {
-        return matches!(looked, Ok(Ok(1))).then_some(stream);
+    let peeked = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await;
+    if !matches!(peeked, Ok(Ok(1))) || first[0] == TLS_HANDSHAKE {
+        return matches!(peeked, Ok(Ok(1))).then_some(stream);
     }
     let body = "This port serves HTTPS: use https:// instead of http://\n";
     let length = body.len();
-    let answer = format!(
+    let response = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: {length}\r\n\
          connection: close\r\n\r\n{body}"
     );
-    // What was sent is read first: closing a socket with unread bytes takes the answer back.
+    // Read the request first: closing a socket with unread data resets it and discards the response.
     let mut sink = [0; 4096];
-    let _ = tokio::time::timeout(PATIENCE, stream.read(&mut sink)).await;
-    let _ = stream.write_all(answer.as_bytes()).await;
+    let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, stream.read(&mut sink)).await;
+    let _ = stream.write_all(response.as_bytes()).await;
     let _ = stream.shutdown().await;
     None
 }
@@ -145,23 +147,23 @@ async fn connection<I>(
     io: I,
     peer: SocketAddr,
     router: Router,
-    usage: Arc<Usage>,
+    usage: Arc<Activity>,
     mut shutdown: watch::Receiver<bool>,
 ) where
     I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let noted = usage.clone();
+    let request_usage = usage.clone();
     let service = router
         .map_request(move |mut request: hyper::Request<hyper::body::Incoming>| {
-            noted.note();
+            request_usage.touch();
             request.extensions_mut().insert(ConnectInfo(PeerAddress(peer)));
             if !matches!(request.method().as_str(), "PUT" | "PATCH" | "POST") {
                 return request.map(Body::new);
             }
             // An upload that makes progress is not idle, however long it takes.
-            let usage = noted.clone();
+            let usage = request_usage.clone();
             let touch = move |frame| {
-                usage.note();
+                usage.touch();
                 frame
             };
             request.map(|body| Body::new(http_body_util::BodyExt::map_frame(body, touch)))
@@ -169,7 +171,7 @@ async fn connection<I>(
         .map_response({
             let usage = usage.clone();
             move |response: axum::response::Response| {
-                usage.note();
+                usage.touch();
                 match is_stream(response.headers()) {
                     true => response.map(|body| Body::new(Streaming::new(body, usage.clone()))),
                     false => response,
@@ -185,18 +187,18 @@ async fn connection<I>(
         .max_concurrent_streams(100)
         .max_header_list_size(MAX_HEADERS)
         .keep_alive_interval(Duration::from_secs(40))
-        .keep_alive_timeout(PATIENCE);
+        .keep_alive_timeout(HANDSHAKE_TIMEOUT);
     let connection =
         builder.serve_connection_with_upgrades(TokioIo::new(io), TowerToHyperService::new(service));
     let mut connection = pin!(connection);
     tokio::select! {
-        // An error here is a peer that went away or spoke no HTTP: nothing to act on.
+        // An error here means that the peer disconnected or did not speak HTTP; there is nothing to do.
         _ = connection.as_mut() => return,
         () = stopped(&mut shutdown) => {}
-        () = usage.is_over() => {}
+        () = usage.timed_out() => {}
     }
     connection.as_mut().graceful_shutdown();
-    let _ = tokio::time::timeout(PATIENCE, connection).await;
+    let _ = tokio::time::timeout(HANDSHAKE_TIMEOUT, connection).await;
 }
 
 fn is_stream(headers: &HeaderMap) -> bool {
@@ -205,35 +207,35 @@ fn is_stream(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| KINDS.iter().any(|it| kind.starts_with(it)))
 }
 
-/// What a connection is used for.
-struct Usage {
+/// Tracks a connection's activity for the idle timeout.
+struct Activity {
     opened: Instant,
-    /// When the last request began, in milliseconds since `opened`; 0: none did yet.
-    begun: AtomicU64,
+    /// Time of the last activity, in milliseconds since `opened`; 0 before the first request.
+    last_activity: AtomicU64,
     streams: AtomicUsize,
-    /// How long it may take to its first request, and after its last.
-    patience: Duration,
+    /// Timeouts until the first request, and after the last one.
+    first_request_timeout: Duration,
     idle: Duration,
 }
 
-impl Usage {
-    fn new(patience: Duration, idle: Duration) -> Self {
-        let (begun, streams) = (AtomicU64::new(0), AtomicUsize::new(0));
-        Self { opened: Instant::now(), begun, streams, patience, idle }
+impl Activity {
+    fn new(first_request_timeout: Duration, idle: Duration) -> Self {
+        let (last_activity, streams) = (AtomicU64::new(0), AtomicUsize::new(0));
+        Self { opened: Instant::now(), last_activity, streams, first_request_timeout, idle }
     }
 
-    /// A request begins or is answered, or a stream ends.
-    fn note(&self) {
+    /// Records activity: a request, a response or the end of a stream.
+    fn touch(&self) {
         let now = u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.begun.store(now.max(1), Ordering::Relaxed);
+        self.last_activity.store(now.max(1), Ordering::Relaxed);
     }
 
-    /// Resolves when the connection was unused for too long.
-    async fn is_over(&self) {
+    /// Resolves when the connection has been idle for too long.
+    async fn timed_out(&self) {
         loop {
-            let until = match self.begun.load(Ordering::Relaxed) {
-                0 => self.opened + self.patience,
-                begun => self.opened + Duration::from_millis(begun) + self.idle,
+            let until = match self.last_activity.load(Ordering::Relaxed) {
+                0 => self.opened + self.first_request_timeout,
+                last_activity => self.opened + Duration::from_millis(last_activity) + self.idle,
             };
             if self.streams.load(Ordering::Relaxed) > 0 {
                 tokio::time::sleep(self.idle).await;
@@ -246,14 +248,14 @@ impl Usage {
     }
 }
 
-/// The body of a stream of events, which keeps its connection.
+/// A streaming response body, which keeps its connection from timing out.
 struct Streaming {
     body: Body,
-    usage: Arc<Usage>,
+    usage: Arc<Activity>,
 }
 
 impl Streaming {
-    fn new(body: Body, usage: Arc<Usage>) -> Self {
+    fn new(body: Body, usage: Arc<Activity>) -> Self {
         usage.streams.fetch_add(1, Ordering::Relaxed);
         Self { body, usage }
     }
@@ -261,7 +263,7 @@ impl Streaming {
 
 impl Drop for Streaming {
     fn drop(&mut self) {
-        self.usage.note();
+        self.usage.touch();
         self.usage.streams.fetch_sub(1, Ordering::Relaxed);
     }
 }
@@ -282,40 +284,40 @@ impl HttpBody for Streaming {
 mod tests {
     use super::*;
 
-    const SOON: Duration = Duration::from_millis(50);
-    const LATER: Duration = Duration::from_millis(200);
+    const SHORT: Duration = Duration::from_millis(50);
+    const LONG: Duration = Duration::from_millis(200);
 
     #[tokio::test]
-    async fn a_connection_that_asks_for_nothing_is_over_soon_and_a_used_one_later() {
-        let usage = Usage::new(SOON, LATER);
-        usage.is_over().await;
-        assert!((SOON..LATER).contains(&usage.opened.elapsed()));
-        usage.note();
-        usage.is_over().await;
-        assert!(usage.opened.elapsed() >= SOON + LATER);
+    async fn unused_connection_times_out_sooner_than_used_one() {
+        let usage = Activity::new(SHORT, LONG);
+        usage.timed_out().await;
+        assert!((SHORT..LONG).contains(&usage.opened.elapsed()));
+        usage.touch();
+        usage.timed_out().await;
+        assert!(usage.opened.elapsed() >= SHORT + LONG);
     }
 
     #[tokio::test]
-    async fn between_requests_a_connection_is_kept_for_longer_than_a_load_balancers_minute() {
+    async fn idle_connection_outlives_load_balancer_timeout() {
         let ((mut client, server), (_stop, shutdown)) = (tokio::io::duplex(4096), watch::channel(false));
-        let usage = Arc::new(Usage::new(SOON, IDLE));
+        let usage = Arc::new(Activity::new(SHORT, IDLE_TIMEOUT));
         assert!(usage.idle > Duration::from_secs(90));
-        usage.note();
+        usage.touch();
         tokio::spawn(connection(server, ([127, 0, 0, 1], 1).into(), Router::new(), usage, shutdown));
         for _ in 0..2 {
             client.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
-            let mut answer = [0; 4096];
-            assert!(client.read(&mut answer).await.unwrap() > 0 && answer.starts_with(b"HTTP/1.1 404"));
-            tokio::time::sleep(LATER).await;
+            let mut response = [0; 4096];
+            assert!(client.read(&mut response).await.unwrap() > 0 && response.starts_with(b"HTTP/1.1 404"));
+            tokio::time::sleep(LONG).await;
         }
     }
 
     #[tokio::test]
-    async fn a_stream_of_events_keeps_its_connection() {
-        let usage = Arc::new(Usage::new(SOON, LATER));
+    async fn event_stream_keeps_connection_open() {
+        let usage = Arc::new(Activity::new(SHORT, LONG));
         let stream = Streaming::new(Body::empty(), usage.clone());
-        assert!(tokio::time::timeout(3 * LATER, usage.is_over()).await.is_err());
+        assert!(tokio::time::timeout(3 * LONG, usage.timed_out()).await.is_err());
         drop(stream);
-        usage.is_over().await;
+        usage.timed_out().await;
     }
 }

@@ -1,5 +1,4 @@
-//! Streams that are open: of events and of lines of logs. All together have a bound, and each user has one of their own, so
-//! that nobody takes them all.
+//! Limits on open event and log streams: one in total, and one per user so that no user can take them all.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -8,58 +7,60 @@ use std::time::Duration;
 use super::problem::ApiError;
 use crate::lock;
 
-/// Streams that can be open at once.
-const ALL: usize = 256;
-/// Streams of one user that can be open at once, with the programs that have tokens of this user: a console has one, and one
-/// more for each page of logs.
-const OF_A_USER: usize = 32;
-/// Who is refused may come back after this.
-const LATER: Duration = Duration::from_secs(30);
+/// Maximum number of open streams.
+const MAX_STREAMS: usize = 256;
+/// Maximum number of open streams per user, including the user's API tokens. A console uses one, plus one per log view.
+const MAX_PER_USER: usize = 32;
+/// `Retry-After` for a rejected stream.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// The streams of a server.
+/// Counts open streams by user.
 #[derive(Debug, Default)]
 pub struct Streams {
     open: Mutex<HashMap<String, usize>>,
 }
 
-/// One open stream; it is over when this is dropped.
+/// A permit for one open stream, released on drop.
 #[derive(Debug)]
-pub struct Stream {
-    all: Arc<Streams>,
+pub struct StreamPermit {
+    streams: Arc<Streams>,
     user: String,
 }
 
 impl Streams {
-    /// One more of this user.
-    pub fn open(self: &Arc<Self>, user: &str) -> Result<Stream, ApiError> {
+    /// Acquires a permit for this user.
+    pub fn open(self: &Arc<Self>, user: &str) -> Result<StreamPermit, ApiError> {
         let mut open = lock(&self.open);
-        if open.values().sum::<usize>() >= ALL {
-            return Err(ApiError::unavailable(format!("too many open streams (limit {ALL})"), LATER));
+        if open.values().sum::<usize>() >= MAX_STREAMS {
+            return Err(ApiError::unavailable(
+                format!("too many open streams (limit {MAX_STREAMS})"),
+                RETRY_AFTER,
+            ));
         }
-        let own = open.entry(user.to_owned()).or_default();
-        if *own >= OF_A_USER {
+        let count = open.entry(user.to_owned()).or_default();
+        if *count >= MAX_PER_USER {
             let text = format!(
-                "user {user} has too many open streams (limit {OF_A_USER}); close a console tab or stop a \
+                "user {user} has too many open streams (limit {MAX_PER_USER}); close a console tab or stop a \
                  muster logs -f"
             );
-            return Err(ApiError::unavailable(text, LATER));
+            return Err(ApiError::unavailable(text, RETRY_AFTER));
         }
-        *own += 1;
-        Ok(Stream { all: self.clone(), user: user.to_owned() })
+        *count += 1;
+        Ok(StreamPermit { streams: self.clone(), user: user.to_owned() })
     }
 
-    /// How many are open.
+    /// Number of open streams.
     pub fn count(&self) -> usize {
         lock(&self.open).values().sum()
     }
 }
 
-impl Drop for Stream {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
-        let mut open = lock(&self.all.open);
-        if let Some(own) = open.get_mut(&self.user) {
-            *own -= 1;
-            if *own == 0 {
+        let mut open = lock(&self.streams.open);
+        if let Some(count) = open.get_mut(&self.user) {
+            *count -= 1;
+            if *count == 0 {
                 open.remove(&self.user);
             }
         }
@@ -71,14 +72,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_has_some_streams_all_have_more_and_one_that_ends_makes_room() {
+    fn enforces_user_and_total_limits_and_releases_on_drop() {
         let streams = Arc::new(Streams::default());
-        let of = |user: &str| -> Vec<Stream> { (0..500).map_while(|_| streams.open(user).ok()).collect() };
-        let mut first = of("a");
-        assert_eq!((first.len(), streams.count()), (OF_A_USER, OF_A_USER));
+        let open_all =
+            |user: &str| -> Vec<StreamPermit> { (0..500).map_while(|_| streams.open(user).ok()).collect() };
+        let mut first = open_all("a");
+        assert_eq!((first.len(), streams.count()), (MAX_PER_USER, MAX_PER_USER));
         let others: Vec<_> =
-            ["b", "c", "d", "e", "f", "g", "h", "i"].iter().flat_map(|user| of(user)).collect();
-        assert_eq!((others.len(), streams.count()), (ALL - OF_A_USER, ALL));
+            ["b", "c", "d", "e", "f", "g", "h", "i"].iter().flat_map(|user| open_all(user)).collect();
+        assert_eq!((others.len(), streams.count()), (MAX_STREAMS - MAX_PER_USER, MAX_STREAMS));
         assert!(streams.open("i").is_err());
         drop(first.pop());
         let last = streams.open("i").unwrap();

@@ -1,5 +1,5 @@
-//! Versions of resources on the wire: `ETag` on an answer, `If-Match` on a change. The store compares, in the
-//! transaction of the change.
+//! Resource versions over HTTP: `ETag` on responses and `If-Match` on writes. The store compares them inside the
+//! write's transaction.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -9,7 +9,7 @@ use store::Expected;
 
 use super::problem::ApiError;
 
-/// An answer with the version of what it shows.
+/// A response with its resource's version as the `ETag`.
 pub struct Tagged<T>(pub u64, pub T);
 
 impl<T: IntoResponse> IntoResponse for Tagged<T> {
@@ -23,8 +23,8 @@ impl<T: IntoResponse> IntoResponse for Tagged<T> {
     }
 }
 
-/// The versions that `If-Match` asks for; any when there is none. The store answers with
-/// [`store::StoreError::Changed`] when it has another, which becomes 412 `changed-meanwhile`.
+/// The versions that `If-Match` accepts; any if the header is absent. On a mismatch the store returns
+/// `StoreError::Changed`, which becomes 412 `changed-meanwhile`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IfMatch(pub Expected);
 
@@ -36,7 +36,7 @@ impl<S: Send + Sync> FromRequestParts<S> for IfMatch {
     }
 }
 
-/// A tag that is none of ours, and a weak one, stands for a version that does not exist (RFC 9110, section 13.1.1).
+/// An unrecognised or weak tag matches no version (RFC 9110, section 13.1.1).
 fn expected(headers: &HeaderMap) -> Expected {
     let mut lines = headers.get_all(header::IF_MATCH).into_iter().peekable();
     if lines.peek().is_none() {
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_for_the_versions_that_are_named_and_without_any_for_all() {
+    fn if_match_lists_versions_and_defaults_to_any() {
         assert_eq!(read(&[]), Expected::Any);
         assert_eq!(read(&["*"]), Expected::Any);
         assert_eq!(read(&["\"7\""]), Expected::OneOf(vec![7]));
@@ -72,9 +72,9 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_that_is_none_of_ours_matches_nothing() {
-        for junk in ["7", "W/\"7\"", "\"seven\"", "", "\""] {
-            assert_eq!(read(&[junk]), Expected::OneOf(Vec::new()), "{junk}");
+    fn unrecognised_tag_matches_nothing() {
+        for invalid in ["7", "W/\"7\"", "\"seven\"", "", "\""] {
+            assert_eq!(read(&[invalid]), Expected::OneOf(Vec::new()), "{invalid}");
         }
     }
 }

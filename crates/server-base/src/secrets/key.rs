@@ -1,5 +1,5 @@
-//! The key file: one line, `muster-key-1 <key id> <64 hexadecimal digits>`, mode 0600. The id is derived from
-//! the key, so a damaged file is noticed and a wrong one can be named.
+//! The key file: one line, `muster-key-1 <key id> <64 hexadecimal digits>`, with mode 0600. The id is derived from the
+//! key, so corruption is detected and errors can name a wrong key.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -17,19 +17,18 @@ pub struct MasterKey {
     bytes: [u8; 32],
 }
 
-/// Why there is no key.
+/// An error loading or creating the master key.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// The database was sealed with a key whose file is not there.
+    /// The file of the database's key is missing.
     #[error(
         "the key file {} is missing, but the database has secrets encrypted with key {key_id}; restore \
          the file, or pass it with --key-file",
         path.display()
     )]
     Missing {
-        /// Where it was looked for.
         path: PathBuf,
-        /// The key that is wanted.
+        /// The expected key id.
         key_id: String,
     },
     /// A key file that must exist does not.
@@ -38,51 +37,38 @@ pub enum KeyError {
          with `muster admin generate-key {0}`",
         path.display()
     )]
-    NotFound {
-        /// Where it was looked for.
-        path: PathBuf,
-    },
-    /// The file holds another key than the database was sealed with.
+    NotFound { path: PathBuf },
+    /// The file holds a different key from the database's.
     #[error("the key file {} contains key {found}, but the database's secrets are encrypted with key \
          {wanted}", path.display())]
-    Other {
-        /// The file.
+    Mismatch {
         path: PathBuf,
-        /// Its key.
+        /// The id of the key in the file.
         found: String,
-        /// The key that is wanted.
+        /// The expected key id.
         wanted: String,
     },
-    /// The file is none of ours, or damaged.
+    /// The file is corrupt or not a key file.
     #[error("the key file {} is corrupt or not a key file", path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-    },
-    /// It is a directory, or something else that is no file.
+    Corrupt { path: PathBuf },
+    /// The path is not a regular file.
     #[error("the key file {} is not a file; pass a file path, such as {}",
         path.display(), path.join("master.key").display())]
-    NoFile {
-        /// The path.
-        path: PathBuf,
-    },
-    /// Others may read the file.
+    NotAFile { path: PathBuf },
+    /// The file is accessible to other users.
     #[error("the key file {} is readable by other users (mode {mode:03o}); run chmod 600 on it",
         path.display())]
     Exposed {
-        /// The file.
         path: PathBuf,
         /// Its permissions.
         mode: u32,
     },
-    /// The file cannot be read or made.
+    /// The file cannot be read or created.
     #[error("cannot {action} the key file {}", path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// The file.
         path: PathBuf,
-        /// What the system says.
         source: io::Error,
     },
 }
@@ -105,12 +91,12 @@ impl MasterKey {
         Self { id: hex::encode(&digest[..8]), bytes }
     }
 
-    /// A new key, known to nobody else.
+    /// Generates a random key.
     pub fn generate() -> io::Result<Self> {
         Ok(Self::new(crate::random::bytes()?))
     }
 
-    /// The key's name, safe to show.
+    /// The key id, which is safe to display.
     pub fn id(&self) -> &str {
         &self.id
     }
@@ -119,10 +105,10 @@ impl MasterKey {
         &self.bytes
     }
 
-    /// Reads the key that is wanted.
-    pub fn load(path: &Path, wanted: &str) -> Result<Self, KeyError> {
-        let missing = || KeyError::Missing { path: path.to_owned(), key_id: wanted.to_owned() };
-        Self::read(path)?.ok_or_else(missing)?.require(path, wanted)
+    /// Loads the key with the id `expected`.
+    pub fn load(path: &Path, expected: &str) -> Result<Self, KeyError> {
+        let missing = || KeyError::Missing { path: path.to_owned(), key_id: expected.to_owned() };
+        Self::read(path)?.ok_or_else(missing)?.require(path, expected)
     }
 
     /// Reads whichever key is in a file.
@@ -130,30 +116,30 @@ impl MasterKey {
         Self::read(path)?.ok_or_else(|| KeyError::NotFound { path: path.to_owned() })
     }
 
-    /// This key, read from `path`, if it is the one that is wanted.
-    pub fn require(self, path: &Path, wanted: &str) -> Result<Self, KeyError> {
-        match self.id == wanted {
+    /// Returns this key, read from `path`, if it has the id `expected`.
+    pub fn require(self, path: &Path, expected: &str) -> Result<Self, KeyError> {
+        match self.id == expected {
             true => Ok(self),
-            false => Err(KeyError::Other {
+            false => Err(KeyError::Mismatch {
                 path: path.to_owned(),
                 found: self.id.clone(),
-                wanted: wanted.to_owned(),
+                wanted: expected.to_owned(),
             }),
         }
     }
 
-    /// Reads the key that the database was sealed with, or makes one when it was sealed with none yet.
-    pub fn load_or_make(path: &Path, sealed_with: Option<&str>) -> Result<Self, KeyError> {
+    /// Loads the database's key, or creates one if the database has none yet.
+    pub fn load_or_create(path: &Path, sealed_with: Option<&str>) -> Result<Self, KeyError> {
         match sealed_with {
-            Some(wanted) => Self::load(path, wanted),
-            None => Self::read(path)?.map_or_else(|| Self::make(path), Ok),
+            Some(expected) => Self::load(path, expected),
+            None => Self::read(path)?.map_or_else(|| Self::create(path), Ok),
         }
     }
 
     fn read(path: &Path) -> Result<Option<Self>, KeyError> {
         let failed = |source| KeyError::File { action: "read", path: path.to_owned(), source };
         let mode = match fs::metadata(path) {
-            Ok(metadata) if !metadata.is_file() => return Err(KeyError::NoFile { path: path.to_owned() }),
+            Ok(metadata) if !metadata.is_file() => return Err(KeyError::NotAFile { path: path.to_owned() }),
             Ok(metadata) => metadata.mode() & 0o777,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(failed(error)),
@@ -162,11 +148,11 @@ impl MasterKey {
             return Err(KeyError::Exposed { path: path.to_owned(), mode });
         }
         let text = Zeroizing::new(fs::read_to_string(path).map_err(failed)?);
-        parse(&text).map(Some).ok_or_else(|| KeyError::Damaged { path: path.to_owned() })
+        parse(&text).map(Some).ok_or_else(|| KeyError::Corrupt { path: path.to_owned() })
     }
 
-    /// The file is whole or not there: half a key, left by a crash or a full disk, would stop every later start.
-    fn make(path: &Path) -> Result<Self, KeyError> {
+    /// Creates the key file atomically: a partial file left by a crash or a full disk would block every later start.
+    fn create(path: &Path) -> Result<Self, KeyError> {
         let failed = |source| KeyError::File { action: "make", path: path.to_owned(), source };
         let key = Self::generate().map_err(failed)?;
         let mut digits = hex::encode(key.bytes);
@@ -181,10 +167,10 @@ impl MasterKey {
         let mut file =
             OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary).map_err(failed)?;
         file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(failed)?;
-        // Unlike a rename, a link never takes the place of a key that another process made meanwhile.
+        // Unlike a rename, a link never replaces a key that another process created concurrently.
         fs::hard_link(&temporary, path).and_then(|()| fs::remove_file(&temporary)).map_err(failed)?;
         if let Some(directory) = std::path::absolute(path).map_err(failed)?.parent() {
-            // A key that is lost in a power cut would take every secret with it.
+            // Sync the directory: losing the key in a power failure would lose every secret.
             fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
         }
         Ok(key)
@@ -208,43 +194,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_made_once_with_mode_0600_and_read_back() {
+    fn key_is_created_once_with_mode_0600_and_reloaded() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("master.key");
-        let made = MasterKey::load_or_make(&path, None).unwrap();
+        let created = MasterKey::load_or_create(&path, None).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
-        let read = MasterKey::load_or_make(&path, Some(made.id())).unwrap();
-        assert_eq!((read.id(), read.bytes()), (made.id(), made.bytes()));
-        assert!(!format!("{made:?}").contains(&hex::encode(made.bytes)[..16]));
+        let read = MasterKey::load_or_create(&path, Some(created.id())).unwrap();
+        assert_eq!((read.id(), read.bytes()), (created.id(), created.bytes()));
+        assert!(!format!("{created:?}").contains(&hex::encode(created.bytes)[..16]));
     }
 
     #[test]
-    fn a_key_file_whose_making_was_cut_off_is_made_anew() {
+    fn interrupted_key_creation_is_retried() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("master.key");
         fs::write(dir.path().join("master.key.new"), "muster-ke").unwrap();
-        let made = MasterKey::load_or_make(&path, None).unwrap();
-        assert_eq!(MasterKey::load_or_make(&path, Some(made.id())).unwrap().bytes(), made.bytes());
+        let created = MasterKey::load_or_create(&path, None).unwrap();
+        assert_eq!(MasterKey::load_or_create(&path, Some(created.id())).unwrap().bytes(), created.bytes());
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
         assert!(!dir.path().join("master.key.new").exists());
     }
 
     #[test]
-    fn a_missing_or_wrong_key_is_named() {
+    fn errors_name_missing_or_wrong_key() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("master.key");
-        let missing = MasterKey::load_or_make(&path, Some("abc")).unwrap_err().to_string();
+        let missing = MasterKey::load_or_create(&path, Some("abc")).unwrap_err().to_string();
         assert!(missing.contains("is missing") && missing.contains("abc") && missing.contains("--key-file"));
-        MasterKey::load_or_make(&path, None).unwrap();
-        let other = MasterKey::load_or_make(&path, Some("abc")).unwrap_err();
-        assert!(matches!(other, KeyError::Other { .. }), "{other}");
+        MasterKey::load_or_create(&path, None).unwrap();
+        let other = MasterKey::load_or_create(&path, Some("abc")).unwrap_err();
+        assert!(matches!(other, KeyError::Mismatch { .. }), "{other}");
     }
 
     #[test]
-    fn a_directory_is_no_key_file_whatever_its_permissions() {
+    fn rejects_directory_regardless_of_permissions() {
         let dir = tempfile::tempdir().unwrap();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
-        let text = MasterKey::load_or_make(dir.path(), None).unwrap_err().to_string();
+        let text = MasterKey::load_or_create(dir.path(), None).unwrap_err().to_string();
         assert!(
             text.contains("is not a file") && text.contains("/master.key") && !text.contains("chmod"),
             "{text}"
@@ -252,14 +238,14 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_or_exposed_key_file_is_refused() {
+    fn rejects_corrupt_or_exposed_key_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("master.key");
-        MasterKey::load_or_make(&path, None).unwrap();
+        MasterKey::load_or_create(&path, None).unwrap();
         let text = fs::read_to_string(&path).unwrap();
         fs::write(&path, text.replace("muster-key-1 ", "muster-key-1 0")).unwrap();
-        assert!(matches!(MasterKey::load_or_make(&path, None), Err(KeyError::Damaged { .. })));
+        assert!(matches!(MasterKey::load_or_create(&path, None), Err(KeyError::Corrupt { .. })));
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(matches!(MasterKey::load_or_make(&path, None), Err(KeyError::Exposed { mode: 0o644, .. })));
+        assert!(matches!(MasterKey::load_or_create(&path, None), Err(KeyError::Exposed { mode: 0o644, .. })));
     }
 }

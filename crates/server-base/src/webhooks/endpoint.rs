@@ -38,7 +38,7 @@ impl Endpoint {
     }
 
     /// Validates a channel's destination. Also returns the part of it that may be shown.
-    pub(crate) fn of_channel(kind: ChannelKind, to: ChannelDestination) -> Result<(Self, String), ApiError> {
+    pub(crate) fn for_channel(kind: ChannelKind, to: ChannelDestination) -> Result<(Self, String), ApiError> {
         use ChannelKind::{Mail, Ntfy, PagerDuty};
         let unused = [
             ("username", to.username.is_some() && !matches!(kind, Mail | Ntfy)),
@@ -51,13 +51,13 @@ impl Endpoint {
             return Err(invalid(field, &format!("a {} channel does not use `{field}`", kind.as_str())));
         }
         if to.secret.as_deref().is_none_or(str::is_empty) && (kind == PagerDuty || to.username.is_some()) {
-            let what = if kind == PagerDuty { "integration key" } else { "user's password" };
-            return Err(invalid("secret", &format!("the {what} is required as the secret")));
+            let credential = if kind == PagerDuty { "integration key" } else { "user's password" };
+            return Err(invalid("secret", &format!("the {credential} is required as the secret")));
         }
-        let (endpoint, shown) = match kind {
+        let (endpoint, summary) = match kind {
             Mail => {
-                let shown = Mailer::new(&to).map_err(|(field, detail)| invalid(field, detail))?.to_string();
-                (Self { url: String::new(), key: [0; 32], channel: None }, shown)
+                let summary = Mailer::new(&to).map_err(|(field, detail)| invalid(field, detail))?.to_string();
+                (Self { url: String::new(), key: [0; 32], channel: None }, summary)
             }
             PagerDuty if to.url.is_empty() => Self::http(PAGERDUTY)?,
             _ => Self::http(&to.url)?,
@@ -65,7 +65,7 @@ impl Endpoint {
         if kind == Ntfy && super::payloads::ntfy_topic(&endpoint.url).is_none() {
             return Err(invalid("url", "expected the URL of a topic, such as https://ntfy.sh/TOPIC"));
         }
-        Ok((Self { channel: Some((kind, to)), ..endpoint }, shown))
+        Ok((Self { channel: Some((kind, to)), ..endpoint }, summary))
     }
 
     /// The key as Standard Webhooks libraries take it.

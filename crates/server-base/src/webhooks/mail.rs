@@ -13,7 +13,7 @@ use model::alert::notify::Message;
 use store::webhooks::Delivery;
 use url::Url;
 
-/// For the whole exchange. Mail servers can be slow on purpose.
+/// Timeout for the whole exchange. Mail servers may delay on purpose.
 const TIMEOUT: Duration = Duration::from_secs(45);
 const MAX_RECIPIENTS: usize = 50;
 
@@ -30,18 +30,20 @@ pub(super) struct Mailer {
     port: u16,
     security: Security,
     credentials: Option<Credentials>,
-    authority: Option<Certificate>,
+    ca: Option<Certificate>,
     from: Mailbox,
     to: Vec<Mailbox>,
 }
 
 impl Mailer {
     /// The error names the field and what is wrong with it.
-    pub(super) fn new(it: &ChannelDestination) -> Result<Self, (&'static str, &'static str)> {
+    pub(super) fn new(destination: &ChannelDestination) -> Result<Self, (&'static str, &'static str)> {
         const URL: (&str, &str) =
             ("url", "expected smtp://HOST[:PORT] (STARTTLS), smtps://… (TLS) or smtp+insecure://…");
-        let url =
-            Url::parse(&it.url).ok().filter(|url| url.has_host() && url.path().len() <= 1).ok_or(URL)?;
+        let url = Url::parse(&destination.url)
+            .ok()
+            .filter(|url| url.has_host() && url.path().len() <= 1)
+            .ok_or(URL)?;
         let (security, port) = match url.scheme() {
             _ if url.query().is_some() => return Err(URL),
             "smtp" => (Security::StartTls, 587),
@@ -55,7 +57,7 @@ impl Mailer {
                 "give the user and the password as the username and the secret, not in the URL",
             ));
         }
-        let credentials = match (&it.username, &it.secret) {
+        let credentials = match (&destination.username, &destination.secret) {
             (None, None) => None,
             _ if security == Security::None => {
                 return Err(("url", "a password needs TLS; use smtp:// or smtps://"));
@@ -68,14 +70,17 @@ impl Mailer {
                 Certificate::from_pem(pem.as_bytes()).ok().filter(|_| pem.contains("BEGIN CERTIFICATE"));
             parsed.ok_or(("ca_pem", "expected certificates in PEM"))
         };
-        let from =
-            it.from.as_deref().and_then(mailbox).ok_or(("from", "expected the sender's mail address"))?;
-        let to: Option<Vec<_>> = it.to.iter().map(|it| mailbox(it)).collect();
+        let from = destination
+            .from
+            .as_deref()
+            .and_then(mailbox)
+            .ok_or(("from", "expected the sender's mail address"))?;
+        let to: Option<Vec<_>> = destination.to.iter().map(|destination| mailbox(destination)).collect();
         let to = to
             .filter(|to| (1..=MAX_RECIPIENTS).contains(&to.len()))
             .ok_or(("to", "expected 1 to 50 mail addresses"))?;
-        let authority = it.ca_pem.as_ref().map(certificate).transpose()?;
-        Ok(Self { port: url.port().unwrap_or(port), url, security, credentials, authority, from, to })
+        let ca = destination.ca_pem.as_ref().map(certificate).transpose()?;
+        Ok(Self { port: url.port().unwrap_or(port), url, security, credentials, ca, from, to })
     }
 
     /// Returns the server's reply code.
@@ -119,7 +124,7 @@ impl Mailer {
         let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
         let tls = || {
             let builder = TlsParameters::builder(host.to_owned());
-            let builder = match &self.authority {
+            let builder = match &self.ca {
                 Some(it) => {
                     builder.certificate_store(CertificateStore::None).add_root_certificate(it.clone())
                 }
@@ -144,7 +149,7 @@ impl Mailer {
         }
         let reply = connection.send(mail.envelope(), &mail.formatted()).await;
         let code = reply.map_err(failed("the mail server refused the message"))?.code().into();
-        // The mail is accepted, so a slow goodbye must not cause a retry.
+        // The mail is accepted, so a slow QUIT must not cause a retry.
         tokio::spawn(async move { drop(tokio::time::timeout(TIMEOUT, connection.quit()).await) });
         Ok(code)
     }

@@ -66,7 +66,7 @@ pub(super) fn ntfy(message: &Message, link: &str, topic: &str) -> Value {
         Some(Severity::Warning) => (4, "warning"),
         None => (3, "bell"),
     };
-    let (title, text) = (cut(&message.title, 250), fit(message.lines.iter().cloned(), 3_000).join("\n"));
+    let (title, text) = (truncate(&message.title, 250), fit(message.lines.iter().cloned(), 3_000).join("\n"));
     json!({"topic": topic, "title": title, "message": text, "priority": priority, "tags": [tag], "click": link})
 }
 
@@ -77,7 +77,7 @@ pub(super) fn pagerduty(message: &Message, link: &str, key: &str) -> Value {
     }
     let source = Url::parse(link).ok().and_then(|it| it.host_str().map(str::to_owned));
     let payload = json!({
-        "summary": cut(&message.title, 1_024), "source": source.as_deref().unwrap_or("muster"),
+        "summary": truncate(&message.title, 1_024), "source": source.as_deref().unwrap_or("muster"),
         "severity": severity(message).map_or("info", Severity::as_str),
         "class": message.rule.map_or("test", |it| it.as_str()), "custom_details": {"alerts": message.lines},
     });
@@ -91,20 +91,20 @@ fn severity(message: &Message) -> Option<Severity> {
     message.rule.map(|it| it.severity())
 }
 
-fn cut(text: &str, bytes: usize) -> &str {
+fn truncate(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 
 /// The first lines that fit into this many bytes with their line breaks, and a note if there are more.
 fn fit(lines: impl Iterator<Item = String>, bytes: usize) -> Vec<String> {
-    let (mut left, mut kept) = (bytes.saturating_sub(OMITTED.len()), Vec::new());
+    let (mut remaining, mut fitting) = (bytes.saturating_sub(OMITTED.len()), Vec::new());
     for line in lines {
-        let Some(rest) = left.checked_sub(line.len() + 1) else {
-            kept.push(OMITTED.to_owned());
+        let Some(rest) = remaining.checked_sub(line.len() + 1) else {
+            fitting.push(OMITTED.to_owned());
             break;
         };
-        left = rest;
-        kept.push(line);
+        remaining = rest;
+        fitting.push(line);
     }
-    kept
+    fitting
 }

@@ -120,13 +120,13 @@ async fn send_test(
 /// Attempts a delivery once, ahead of the queue, and records it.
 pub(crate) async fn send_now(
     context: &Context,
-    mut it: Delivery,
+    mut pending: Delivery,
     entry: AuditEntry,
 ) -> Result<WebhookDelivery, ApiError> {
-    it.number = context.store.add_delivery(it.clone(), entry).await?;
-    let it = send::attempt(context, it).await;
-    context.store.record_attempt(it.clone()).await?;
-    Ok(delivery(it))
+    pending.number = context.store.add_delivery(pending.clone(), entry).await?;
+    let attempted = send::attempt(context, pending).await;
+    context.store.record_attempt(attempted.clone()).await?;
+    Ok(delivery(attempted))
 }
 
 /// Lists a webhook's latest 100 deliveries. Requires the admin role.

@@ -39,7 +39,7 @@ pub(super) async fn attempt(context: &Context, delivery: Delivery) -> Delivery {
 async fn send(context: &Context, delivery: &Delivery) -> Result<StatusCode, String> {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let endpoint = Endpoint::open(context, &delivery.webhook).await?;
-    let (url, link) = (endpoint.url.as_str(), format!("{}/alerts", context.about.public_url));
+    let (url, link) = (endpoint.url.as_str(), format!("{}/alerts", context.info.public_url));
     let Some((kind, to)) = &endpoint.channel else {
         return status(signed(context, &endpoint, delivery)?).await;
     };
@@ -81,12 +81,12 @@ fn post(context: &Context, url: &str) -> Result<RequestBuilder, String> {
     let request = client(url.starts_with("https:")).map_err(describe)?.post(url);
     Ok(request
         .header("content-type", "application/json")
-        .header("user-agent", format!("muster/{}", context.about.version)))
+        .header("user-agent", format!("muster/{}", context.info.version)))
 }
 
 fn signed(context: &Context, endpoint: &Endpoint, delivery: &Delivery) -> Result<RequestBuilder, String> {
     let (id, seconds) = (message_id(delivery), clock::now().0 / 1000);
-    let body = payload(delivery, &context.about.public_url);
+    let body = payload(delivery, &context.info.public_url);
     Ok(post(context, &endpoint.url)?
         .header("webhook-signature", signature(&endpoint.key, &id, seconds, &body))
         .header("webhook-timestamp", seconds)

@@ -1,4 +1,4 @@
-//! How people sign in: the identity provider, its groups, the switch for password login, and sign-ins in progress.
+//! Sign-in settings and state: the identity provider, group mappings, the password login switch and pending sign-ins.
 
 mod ci;
 mod identities;
@@ -28,7 +28,7 @@ pub const CLIENT_SECRET: &str = "sso/client-secret";
 const PROVIDER: &str = "sso_provider";
 /// Present while password login is off.
 const PASSWORD_LOGIN_OFF: &str = "password_login_off";
-/// The most unfinished sign-ins from one address, and in total.
+/// Maximum number of pending sign-ins per address, and in total.
 const MAX_PENDING: (i64, i64) = (100, 20_000);
 
 /// The OpenID Connect provider.
@@ -52,14 +52,13 @@ pub struct Provider {
     pub outage_limit: Duration,
 }
 
-/// What the members of one of the provider's groups may do.
+/// Maps one of the provider's groups to a role and scope.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
     /// The name in the groups claim.
     pub name: String,
-    /// The role.
     pub role: Role,
-    /// Where it applies; `None`: everywhere.
+    /// `None` means everywhere.
     pub scope: Option<Scope>,
 }
 
@@ -115,8 +114,8 @@ impl Store {
                 None if before.is_none() => return Err(StoreError::Missing("the group mapping")),
                 None => 0,
             };
-            let before = before.map(|it| described(&(it.role, it.scope)));
-            audit::record(db, &entry.with(before, grant.as_ref().map(described)))?;
+            let before = before.map(|it| audit_grant(&(it.role, it.scope)));
+            audit::record(db, &entry.with(before, grant.as_ref().map(audit_grant)))?;
             apply_settings(db, &entry)
         })
         .await
@@ -135,7 +134,7 @@ impl Store {
                 let local = "SELECT id FROM account WHERE access_until IS NULL";
                 db.conn.execute(&format!("DELETE FROM session WHERE account_id IN ({local})"), [])?;
             }
-            an_admin_can_sign_in(db.conn)?;
+            ensure_admin_can_sign_in(db.conn)?;
             audit::record(db, &entry.with(None, Some(json!({ "enabled": enabled }))))
         })
         .await
@@ -151,12 +150,12 @@ impl Store {
     ) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.conn.execute("DELETE FROM sso_pending WHERE expires_at <= ?1", [now.0])?;
-            let (own, all): (i64, i64) = db.conn.query_row(
+            let (from_address, all): (i64, i64) = db.conn.query_row(
                 "SELECT count(CASE WHEN address = ?1 THEN 1 END), count(*) FROM sso_pending",
                 [&address],
                 |row| Ok((row.get(0)?, row.get(1)?)),
             )?;
-            if own >= MAX_PENDING.0 || all >= MAX_PENDING.1 {
+            if from_address >= MAX_PENDING.0 || all >= MAX_PENDING.1 {
                 return Ok(false);
             }
             db.conn.execute(
@@ -180,15 +179,15 @@ impl Store {
 
 fn apply_settings(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> {
     identities::apply_to_all(db, entry)?;
-    an_admin_can_sign_in(db.conn)
+    ensure_admin_can_sign_in(db.conn)
 }
 
-/// While password login is off, an administrator of the provider must remain.
-pub(crate) fn an_admin_can_sign_in(conn: &Connection) -> Result<(), StoreError> {
+/// While password login is off, an SSO admin must remain.
+pub(crate) fn ensure_admin_can_sign_in(conn: &Connection) -> Result<(), StoreError> {
     let sql = "SELECT NOT EXISTS (SELECT 1 FROM setting WHERE name = ?1) OR EXISTS (
         SELECT 1 FROM account WHERE role = 'admin' AND disabled_at IS NULL AND access_until > 0)";
-    let can: bool = conn.query_row(sql, [PASSWORD_LOGIN_OFF], |row| row.get(0))?;
-    can.then_some(()).ok_or(StoreError::LastAdmin)
+    let can_sign_in: bool = conn.query_row(sql, [PASSWORD_LOGIN_OFF], |row| row.get(0))?;
+    can_sign_in.then_some(()).ok_or(StoreError::LastAdmin)
 }
 
 fn put_setting(db: &Db<'_>, name: &str, value: Option<String>) -> Result<(), StoreError> {
@@ -215,6 +214,6 @@ fn groups(conn: &Connection) -> Result<Vec<Group>, StoreError> {
 }
 
 /// A role and its scope, for the audit log.
-fn described((role, scope): &(Role, Option<Scope>)) -> serde_json::Value {
+fn audit_grant((role, scope): &(Role, Option<Scope>)) -> serde_json::Value {
     json!({ "role": role.as_str(), "scope": scope })
 }

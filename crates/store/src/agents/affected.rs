@@ -1,4 +1,4 @@
-//! The agents whose configuration a change decides, for the part of its preview that says what it would remove.
+//! Finds the agents affected by a configuration change, so that its preview can show what it would remove.
 
 use std::collections::HashMap;
 
@@ -15,14 +15,13 @@ use crate::sql::{OptionalExtension, Row};
 use crate::store::Store;
 use crate::value::{self, unsigned};
 
-/// Whom a change is for.
+/// The target of a change.
 #[derive(Debug, Clone)]
 pub enum Scope {
     /// The agents of an assignment, unless they are pinned.
     Assignment {
-        /// Its selector.
         selector: Selector,
-        /// Those of the assignments that win over it.
+        /// Selectors of the assignments that take precedence.
         stronger: Vec<Selector>,
     },
     /// One agent.
@@ -32,7 +31,6 @@ pub enum Scope {
 /// An approved agent that accepts remote configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Affected {
-    /// Its identity.
     pub uid: InstanceUid,
     /// `service.name`.
     pub name: Option<String>,

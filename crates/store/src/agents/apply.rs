@@ -1,5 +1,5 @@
-//! Writes agents: enrolment and write-behind. What changed is found by comparing with the row, so that a
-//! report of what is known already writes nothing but its session.
+//! Agent writes: enrolment and write-behind. Changes are found by comparing with the stored row, so an unchanged report
+//! writes only its session.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use opamp_proto::{InstanceUid, Part};
 use super::attributes;
 use super::enrol::{EnrolOutcome, Enrolment};
 use super::health_history;
-use super::hot::Hot;
+use super::hot::HotColumns;
 use super::labels;
 use super::pending::Pending;
 use super::prefetch;
 use super::replace;
-use super::report::{self, Described};
+use super::report::{self, DescriptionDiff};
 use super::write::{AgentWrite, Mark, WriteReport};
 use crate::cluster::Live;
 use crate::error::StoreError;
@@ -24,30 +24,30 @@ use crate::value::signed;
 use crate::writer::{Db, Durability};
 
 impl Store {
-    /// Enrols agents; one outcome for each, in the same order. Durable. Many calls at once share one fsync.
+    /// Enrols agents and returns one outcome each, in order. Durable. Concurrent calls share one fsync.
     pub async fn enrol(&self, batch: Vec<Enrolment>) -> Result<Vec<EnrolOutcome>, StoreError> {
-        self.write_ahead_of_index(batch.len(), None, move |db| {
+        self.write_enrolment(batch.len(), None, move |db| {
             prefetch::bindings(db, batch.iter().map(|enrolment| enrolment.first.uid))?;
             batch.iter().map(|enrolment| enrol(db, enrolment)).collect()
         })
         .await
     }
 
-    /// Writes changes of agents in one transaction. Written behind. Writes of one agent apply in their order.
+    /// Writes agent changes in one transaction. Write-behind. Each agent's writes apply in order.
     pub async fn write_agents(&self, batch: Vec<AgentWrite>) -> Result<WriteReport, StoreError> {
         self.write_shared(batch.into_iter().map(Arc::new).collect()).await
     }
 
-    /// The same for changes that the caller keeps until they are written. Each has memory of its own: thousands in
-    /// one piece would be megabytes that the system has to clear for each batch.
+    /// Like `write_agents`, for changes that the caller retains until they are written. Each is a separate allocation:
+    /// thousands in one block would be megabytes for the kernel to zero per batch.
     pub async fn write_shared(&self, batch: Arc<[Arc<AgentWrite>]>) -> Result<WriteReport, StoreError> {
         let heartbeats = batch.iter().filter(|write| write.is_empty()).count();
         if heartbeats == batch.len() {
             return Ok(WriteReport { unchanged: heartbeats, ..WriteReport::default() });
         }
-        self.write(Durability::Behind, batch.len(), move |db| {
+        self.write(Durability::WriteBehind, batch.len(), move |db| {
             let mut report = WriteReport::default();
-            // Neighbours share pages. A stable order: writes of one agent stay in theirs.
+            // Sort for page locality. The sort is stable, so each agent's writes keep their order.
             let mut sorted: Vec<&AgentWrite> = batch.iter().map(Arc::as_ref).collect();
             sorted.sort_by_key(|write| write.uid);
             prefetch::writes(db, &sorted)?;
@@ -58,10 +58,10 @@ impl Store {
         .await
     }
 
-    /// Notes that this server is alive: agents that a crash cuts off read as disconnected since the last such
-    /// note. Call it about once a minute. Written behind.
+    /// Records a server heartbeat. After a crash, its agents read as disconnected since the last one. Call it about
+    /// once a minute. Write-behind.
     pub async fn mark_alive(&self, now: UnixMillis) -> Result<(), StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             db.conn
                 .prepare_cached("UPDATE server_start SET alive_at = max(alive_at, ?2) WHERE epoch = ?1")?
                 .execute((signed(db.epoch), now.0))?;
@@ -81,7 +81,7 @@ pub(crate) fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutco
     }
     match db.statements.binding_of(first.uid)? {
         Some(binding) if binding.credential == *credential => Ok(EnrolOutcome::Known),
-        Some(binding) if crate::token_rotations::links(db.conn, binding.credential, *credential)? => {
+        Some(binding) if crate::token_rotations::are_linked(db.conn, binding.credential, *credential)? => {
             db.statements.rebind_agent(first.uid, *credential, *now)?;
             Ok(EnrolOutcome::Rebound { from: binding.credential })
         }
@@ -91,30 +91,30 @@ pub(crate) fn enrol(db: &mut Db<'_>, enrolment: &Enrolment) -> Result<EnrolOutco
         _ if validity == Validity::KnownAgentsOnly => Ok(EnrolOutcome::Expired),
         Some(binding) => {
             db.statements.rebind_agent(first.uid, *credential, *now)?;
-            labels::give(db, first.uid, *credential)?;
+            labels::apply_token_labels(db, first.uid, *credential)?;
             Ok(EnrolOutcome::Rebound { from: binding.credential })
         }
         None => {
             insert(db, *credential, *now, first)?;
-            labels::give(db, first.uid, *credential)?;
+            labels::apply_token_labels(db, first.uid, *credential)?;
             Ok(EnrolOutcome::Enrolled)
         }
     }
 }
 
 fn validity(db: &mut Db<'_>, id: CredentialId, now: UnixMillis) -> Result<Option<Validity>, StoreError> {
-    let marks = match db.pending.credential {
-        Some((known, marks)) if known == id => marks,
+    let timestamps = match db.pending.credential {
+        Some((known, timestamps)) if known == id => timestamps,
         _ => {
-            let marks = db.statements.credential_marks(id)?;
-            db.pending.credential = Some((id, marks));
-            marks
+            let timestamps = db.statements.credential_timestamps(id)?;
+            db.pending.credential = Some((id, timestamps));
+            timestamps
         }
     };
-    Ok(marks.map(|(expires_at, revoked_at)| credential::validity(expires_at, revoked_at, now)))
+    Ok(timestamps.map(|(expires_at, revoked_at)| credential::validity(expires_at, revoked_at, now)))
 }
 
-/// The row of a new agent with its first state.
+/// Inserts a new agent's row with its first state.
 pub(crate) fn insert(
     db: &mut Db<'_>,
     credential: CredentialId,
@@ -123,13 +123,13 @@ pub(crate) fn insert(
 ) -> Result<(), StoreError> {
     let attributes = attributes::decode(first.parts.get(Part::Description).map(|bytes| &bytes[..]));
     let facts = attributes::short_facts(&attributes);
-    let mut hot = Hot::new(first.epoch, first.last_seen);
-    hot.take(first);
+    let mut hot = HotColumns::new(first.epoch, first.last_seen);
+    hot.apply(first);
     let id = db.caches.next_agent_id(db.conn)?;
     db.statements.insert_agent((id, first.uid), (credential, now), &hot, &facts)?;
     report::insert(db, id, &first.parts)?;
     health_history::record(db, id, (None, hot.healthy), first)?;
-    if db.index_later {
+    if db.defer_index {
         Pending::defer(db, id)?;
     }
     for (key, value) in attributes::index_rows(&attributes) {
@@ -137,7 +137,7 @@ pub(crate) fn insert(
         db.pending.index.add(key, &value, id);
     }
     if first.parts.get(Part::Description).is_some() {
-        db.pending.came.push(replace::Came::New {
+        db.pending.arrivals.push(replace::Arrived::New {
             id,
             uid: first.uid,
             first_seen: now,
@@ -167,7 +167,7 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
         }
         return Ok(());
     }
-    let Hot { epoch: previous, disconnected_at, .. } = stored.hot;
+    let HotColumns { epoch: previous, disconnected_at, .. } = stored.hot;
     if previous.server != write.epoch.server
         && disconnected_at.is_none()
         && db.live.contains(previous.server.0)
@@ -175,9 +175,9 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
         report.moved.push((write.uid, previous));
     }
     let mut next = stored.hot.clone();
-    next.take(write);
+    next.apply(write);
     health_history::record(db, stored.id, (stored.hot.healthy, next.healthy), write)?;
-    let went = next.disconnected_at.is_some() && stored.hot.disconnected_at.is_none();
+    let disconnected = next.disconnected_at.is_some() && stored.hot.disconnected_at.is_none();
     let parts = apply_parts(db, (stored.id, write.uid), &write.parts)?;
     if next.differs(&stored.hot) {
         next.last_seen = next.last_seen.max(write.last_seen);
@@ -189,16 +189,16 @@ fn apply(db: &mut Db<'_>, report: &mut WriteReport, write: &AgentWrite) -> Resul
     if write.session.is_some() {
         replace::undo(db, write.uid, stored.replaced_by)?;
     }
-    if went && stored.replaced_by.is_none() {
-        db.pending.went.push(stored.id);
+    if disconnected && stored.replaced_by.is_none() {
+        db.pending.departures.push(stored.id);
     }
     report.written += 1;
     Ok(())
 }
 
-/// Whether a write is of a session that another has succeeded. One server numbers its sessions; between live servers,
-/// the later contact with the agent wins.
-fn is_stale(write: &AgentWrite, stored: &Hot, live: &Live) -> bool {
+/// Whether a write belongs to a superseded session. Within a server, session numbers decide; between live servers, the
+/// later contact with the agent wins.
+fn is_stale(write: &AgentWrite, stored: &HotColumns, live: &Live) -> bool {
     let (writer, owner) = (write.epoch.server, stored.epoch.server);
     if writer == owner {
         return write.epoch < stored.epoch;
@@ -219,7 +219,7 @@ fn is_stale(write: &AgentWrite, stored: &Hot, live: &Live) -> bool {
     !(takes_over && live.contains(writer.0))
 }
 
-/// Writes parts that differ from the stored ones; whether any did.
+/// Writes the parts that differ from the stored ones. Returns whether any did.
 fn apply_parts(
     db: &mut Db<'_>,
     (id, uid): (i64, InstanceUid),
@@ -228,7 +228,7 @@ fn apply_parts(
     let mut changed = false;
     for (part, bytes) in parts.iter() {
         if part == Part::Description {
-            let Described::Otherwise(old) = report::other_description(db, id, bytes)? else { continue };
+            let DescriptionDiff::Changed(old) = report::compare_description(db, id, bytes)? else { continue };
             description_changed(db, (id, uid), old.as_deref(), bytes)?;
         }
         changed |= report::update(db, id, part, bytes)?;
@@ -248,10 +248,10 @@ fn description_changed(
         db.statements.update_facts(id, &facts)?;
     }
     let (before, after) = (attributes::index_rows(&before), attributes::index_rows(&after));
-    let mut gone = before.iter().filter(|row| after.binary_search(row).is_err()).peekable();
+    let mut removed = before.iter().filter(|row| after.binary_search(row).is_err()).peekable();
     // A label of the same key and value keeps the agent in the index.
-    let labels = if gone.peek().is_some() { labels::of(db.conn, uid)? } else { Labels::new() };
-    for (key, value) in gone.filter(|(key, value)| labels.get(*key).is_none_or(|label| label != value)) {
+    let labels = if removed.peek().is_some() { labels::load(db.conn, uid)? } else { Labels::new() };
+    for (key, value) in removed.filter(|(key, value)| labels.get(*key).is_none_or(|label| label != value)) {
         let key = db.caches.key_id(db.conn, key)?;
         db.pending.index.remove(key, value, id);
     }
@@ -260,7 +260,7 @@ fn description_changed(
         db.pending.index.add(key, value, id);
     }
     if old.is_none() {
-        db.pending.came.push(replace::Came::Row(id));
+        db.pending.arrivals.push(replace::Arrived::Row(id));
     }
     Ok(())
 }

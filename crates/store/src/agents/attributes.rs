@@ -1,4 +1,4 @@
-//! An agent's attributes as the index that selectors read: which agents have which value.
+//! Maintains the inverted index of agent attributes that selectors read.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -12,32 +12,30 @@ use super::statements::Statements;
 use crate::error::StoreError;
 use crate::sql::{OptionalExtension, Statement};
 
-/// The longest value that the index holds as it is, in bytes. PostgreSQL's limit for a row of an index is 2,700.
+/// Maximum length of a value stored verbatim in the index, in bytes. PostgreSQL limits an index row to 2,700.
 const MAX_VALUE: usize = 256;
 
-/// The longest fact in a row, in bytes.
+/// Maximum length of a fact column, in bytes.
 const MAX_FACT: usize = 256;
 
-/// A text as the index has it: as it is, or when it is long, its beginning and its hash. Equal texts give equal
-/// rows either way.
+/// Returns a value's index form: verbatim, or a prefix and hash if it is long. Equal values give equal rows either way.
 pub(super) fn index_value(text: Cow<'_, str>) -> Cow<'_, str> {
     if text.len() <= MAX_VALUE {
         return text;
     }
     let hash = sha256(text.as_bytes());
-    let mut short = cut(&text, MAX_VALUE - 74).to_owned();
+    let mut short = truncate(&text, MAX_VALUE - 74).to_owned();
     short.push_str("…sha256:");
     hash.iter().for_each(|byte| short.push_str(&format!("{byte:02x}")));
     short.into()
 }
 
-/// The text up to a length in bytes, never in the middle of a character.
-pub(super) fn cut(text: &str, max: usize) -> &str {
+/// Truncates to at most `max` bytes, at a character boundary.
+pub(super) fn truncate(text: &str, max: usize) -> &str {
     &text[..text.floor_char_boundary(max)]
 }
 
-/// The attributes of an encoded description. What cannot be decoded has none: the session checks descriptions
-/// before it passes them on.
+/// Decodes the attributes of a description. Invalid input yields none; the session validates descriptions first.
 pub(super) fn decode(description: Option<&[u8]>) -> Attributes {
     description
         .and_then(|bytes| AgentDescription::decode(bytes).ok())
@@ -45,7 +43,7 @@ pub(super) fn decode(description: Option<&[u8]>) -> Attributes {
         .unwrap_or_default()
 }
 
-/// The rows of the index that an agent has: key and value, sorted, each once.
+/// Returns an agent's index entries as sorted, unique key-value pairs.
 pub(super) fn index_rows(attributes: &Attributes) -> Vec<(&str, Cow<'_, str>)> {
     let mut rows: Vec<_> =
         attributes.iter().map(|one| (one.key.as_str(), index_value(text_of(&one.value)))).collect();
@@ -58,19 +56,19 @@ fn text_of(value: &AttributeValue) -> Cow<'_, str> {
     value.as_str().map_or_else(|| Cow::Owned(value.to_string()), Cow::Borrowed)
 }
 
-/// The facts of attributes, as a row holds them.
+/// Extracts the facts, truncated to fit the agent row.
 pub(super) fn short_facts(attributes: &Attributes) -> AgentFacts {
     let mut facts = AgentFacts::from(attributes);
     let AgentFacts { name, namespace, version, instance_id, host, host_id, os } = &mut facts;
     for fact in [name, namespace, version, instance_id, host, host_id, os] {
-        let end = cut(fact, MAX_FACT).len();
+        let end = truncate(fact, MAX_FACT).len();
         fact.truncate(end);
     }
     facts
 }
 
-/// Changes of the index that a batch collects. Each row is then written once, however many agents of the batch
-/// are in it, and in the index's own order, so that each page is written once.
+/// Index changes collected for a batch. Each row is written once however many agents it holds, and in index order, so
+/// that each page is written once.
 #[derive(Default)]
 pub(super) struct IndexChanges(HashMap<i64, HashMap<String, Vec<(i64, Change)>>>);
 
@@ -99,7 +97,7 @@ impl IndexChanges {
         }
     }
 
-    /// Makes the changes. Those of one agent keep their order.
+    /// Applies the changes, preserving each agent's order.
     pub(super) fn write(&mut self, statements: &mut Statements<'_>) -> Result<(), StoreError> {
         let rows = self.0.iter().flat_map(|(key, values)| {
             values.iter().flat_map(move |(value, changes)| {
@@ -124,7 +122,7 @@ impl IndexChanges {
     }
 }
 
-/// Makes the changes of one row of the index.
+/// Applies the changes to one index row.
 fn write_chunk(
     statements: &mut Statements<'_>,
     key: i64,
@@ -136,7 +134,7 @@ fn write_chunk(
     if let [(agent, Change::Add)] = changes
         && let insert @ Statement::Sqlite(_) = statements.insert_posting.get()?
     {
-        // Most values of a new agent's own are new: one statement instead of two.
+        // Most of a new agent's unique values have no row yet, so try the insert first to save a statement.
         if insert.execute((key, value, number, Chunk::encode_one(*agent)))? == 1 {
             return Ok(());
         }

@@ -1,9 +1,9 @@
-//! The commonest list, a selector alone sorted by name, without reading the agent table: the selector's set gives the
-//! total, and the page comes from walking the name index until it is full.
+//! Fast path for the most common list, a plain selector sorted by name. It avoids the agent table: the selected set
+//! gives the total, and the page comes from walking the name index.
 
 use rusqlite::types::Value;
 
-use super::cursor::Place;
+use super::cursor::SortValue;
 use super::posting::IdSet;
 use super::query::AgentQuery;
 use super::select::Selected;
@@ -11,7 +11,7 @@ use crate::error::StoreError;
 use crate::sql::{Connection, params_from_iter};
 use crate::value::unsigned;
 
-/// The walk is expected to pass `limit * last_id / selected` entries. For few agents, looking them up costs less.
+/// The walk is expected to visit `limit * last_id / selected` entries. For few agents, direct lookups are cheaper.
 pub(super) fn is_worthwhile(selected: &Selected, last_id: usize, limit: usize) -> bool {
     match selected {
         Selected::Only(ids) => ids.len().saturating_pow(2) > limit * last_id / 4,
@@ -19,13 +19,13 @@ pub(super) fn is_worthwhile(selected: &Selected, last_id: usize, limit: usize) -
     }
 }
 
-/// The number of selected agents, and the first `limit` after the cursor.
+/// Returns the number of selected agents, and the first `limit` after the cursor.
 pub(super) fn page(
     conn: &Connection,
     mut selected: Selected,
     query: &AgentQuery,
     (last_id, limit): (usize, usize),
-) -> Result<(u64, Vec<(Place, i64)>), StoreError> {
+) -> Result<(u64, Vec<(SortValue, i64)>), StoreError> {
     if !query.include_replaced {
         selected.restrict(false, agents_where(conn, "a.replaced_by IS NOT NULL")?);
     }
@@ -39,11 +39,11 @@ pub(super) fn page(
     let (comparison, order) = if query.sort.descending { ("<", "DESC") } else { (">", "ASC") };
     let (mut filter, mut values) = ("TRUE".to_owned(), Vec::new());
     if let Some(cursor) = &query.cursor {
-        let Place::Text(name) = &cursor.place else { return Err(StoreError::Cursor) };
+        let SortValue::Text(name) = &cursor.position else { return Err(StoreError::Cursor) };
         filter = format!("(name, id) {comparison} (?1, ?2)");
         values = vec![Value::Text(name.clone()), Value::Integer(cursor.id)];
     }
-    // SQLite yields rows as they are asked for. PostgreSQL must know when to stop.
+    // SQLite yields rows lazily; PostgreSQL needs an explicit limit.
     let mut end = String::new();
     if conn.is_postgres() {
         let (bitmap, test) = super::pushdown::bitmap(&selected, last_id);
@@ -53,19 +53,19 @@ pub(super) fn page(
     }
     let sql = format!("SELECT id, name FROM agent WHERE {filter} ORDER BY name {order}, id {order} {end}");
     let mut statement = conn.prepare_cached(&sql)?;
-    let (mut rows, mut places) = (statement.query(params_from_iter(values))?, Vec::new());
-    while places.len() < limit
+    let (mut rows, mut positions) = (statement.query(params_from_iter(values))?, Vec::new());
+    while positions.len() < limit
         && let Some(row) = rows.next()?
     {
         let id = row.get(0)?;
         if selected.contains(id) {
-            places.push((Place::Text(row.get(1)?), id));
+            positions.push((SortValue::Text(row.get(1)?), id));
         }
     }
-    Ok((total, places))
+    Ok((total, positions))
 }
 
-/// The agents that meet a condition on `agent a`.
+/// Returns the agents that match a condition on `agent a`.
 pub(super) fn agents_where(conn: &Connection, condition: &str) -> Result<IdSet, StoreError> {
     let mut select = conn.prepare_cached(&format!("SELECT a.id FROM agent a WHERE {condition}"))?;
     let mut ids = IdSet::default();

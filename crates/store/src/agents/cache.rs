@@ -1,17 +1,16 @@
-//! What the writer remembers between writes: numbers of attribute keys and of bulky texts written lately.
-//! Bounded; emptied when a transaction is rolled back.
+//! The writer's caches of attribute key IDs and recently written blob IDs. They are bounded, and cleared on rollback.
 
 use std::collections::HashMap;
 
 use crate::error::StoreError;
 use crate::sql::{Connection, OptionalExtension};
 
-/// Keys remembered. A fleet has some dozens.
+/// Maximum number of cached keys. A typical fleet has a few dozen.
 const MAX_KEYS: usize = 4096;
-/// Bulky texts remembered, about 60 bytes each.
+/// Maximum number of cached blob IDs, at about 60 bytes each.
 const MAX_BLOBS: usize = 8192;
 
-/// The setting that counts the sweeps that removed something. It tells other servers that their blob ids are stale.
+/// The setting that counts sweeps that removed blobs. It signals to other servers that their cached blob IDs are stale.
 const SWEEPS: &str = "blob_sweeps";
 
 pub(crate) struct Caches {
@@ -19,9 +18,9 @@ pub(crate) struct Caches {
     blobs: HashMap<[u8; 32], i64>,
     /// The highest agent id, once this transaction has read it.
     last_agent: Option<i64>,
-    /// The same for blobs.
+    /// The highest blob ID, likewise.
     last_blob: Option<i64>,
-    /// The value of [`SWEEPS`] for which `blobs` holds.
+    /// The value of `SWEEPS` for which `blobs` is valid.
     sweeps: Option<String>,
 }
 
@@ -30,9 +29,10 @@ impl Caches {
         Self { keys: HashMap::new(), blobs: HashMap::new(), last_agent: None, last_blob: None, sweeps: None }
     }
 
-    /// Forgets what another process can have changed since the last transaction. Keys are never deleted.
+    /// Drops what another process may have changed since the last transaction. Keys are never deleted.
     pub(crate) fn begin(&mut self) {
-        (self.last_agent, self.last_blob) = (None, None);
+        self.last_agent = None;
+        self.last_blob = None;
     }
 
     /// The id for a new agent. Unlike a sequence, this costs no round trip per agent and keeps the ids dense.
@@ -44,7 +44,7 @@ impl Caches {
         Ok(*self.last_agent.insert(last + 1))
     }
 
-    /// The number of an attribute's key, which is given one when it is new.
+    /// Returns an attribute key's ID, assigning one if the key is new.
     pub(super) fn key_id(&mut self, conn: &Connection, name: &str) -> Result<i64, StoreError> {
         if let Some(id) = self.keys.get(name) {
             return Ok(*id);
@@ -66,8 +66,8 @@ impl Caches {
         Ok(id)
     }
 
-    /// The number of a bulky text, which is stored when it is not remembered. The same text can so be stored
-    /// twice, rarely; an index over all hashes would cost every agent with a text of its own a random page.
+    /// Returns a blob's ID, inserting the blob on a cache miss. This rarely stores a duplicate, whereas an index over
+    /// all hashes would cost a random page for every agent with a unique blob.
     pub(super) fn blob_id(
         &mut self,
         conn: &Connection,
@@ -88,7 +88,8 @@ impl Caches {
         Ok(id)
     }
 
-    /// The highest blob id. The first call in a transaction also forgets texts that a sweep may have removed.
+    /// Returns the highest blob ID. The first call in a transaction also drops cached IDs that a sweep may have
+    /// removed.
     fn check_blobs(&mut self, conn: &Connection) -> Result<i64, StoreError> {
         if let Some(last) = self.last_blob {
             return Ok(last);
@@ -103,8 +104,8 @@ impl Caches {
         Ok(*self.last_blob.insert(last))
     }
 
-    /// Makes every server forget the texts that it remembers.
-    pub(super) fn swept(&mut self, conn: &Connection) -> Result<(), StoreError> {
+    /// Invalidates every server's blob cache.
+    pub(super) fn invalidate_blobs(&mut self, conn: &Connection) -> Result<(), StoreError> {
         self.last_blob = None;
         conn.execute(
             "INSERT INTO setting (name, value) VALUES (?1, '1')

@@ -15,30 +15,27 @@ use crate::store::Store;
 use crate::value;
 use crate::writer::Durability;
 
-/// Component sets that are cached; the oldest is evicted.
+/// Maximum number of cached component sets; the oldest is evicted.
 const MAX_SETS: i64 = 1000;
 
 /// Agents that lack components.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ComponentGaps {
-    /// How many there are.
     pub total: u64,
-    /// How many agents' components are unknown.
+    /// Number of agents whose components are unknown.
     pub unchecked: u64,
-    /// The first of them.
+    /// The first of them, up to the query's limit.
     pub agents: Vec<ComponentGap>,
 }
 
-/// What one agent lacks.
+/// One agent's missing components.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ComponentGap {
-    /// The agent.
     pub uid: InstanceUid,
     /// `service.name`.
     pub name: Option<String>,
     /// `host.name`.
     pub host: Option<String>,
-    /// The missing components.
     pub components: Vec<String>,
 }
 
@@ -52,13 +49,13 @@ impl Store {
         .await
     }
 
-    /// Caches an encoded AvailableComponents unless its hash is known; the hashes that were evicted.
+    /// Caches an encoded `AvailableComponents` unless its hash is known. Returns the evicted hashes.
     pub async fn cache_components(
         &self,
         hash: Vec<u8>,
         content: Vec<u8>,
     ) -> Result<Vec<Vec<u8>>, StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             let sql = "INSERT INTO component_set (id, hash, content)
                        VALUES ((SELECT coalesce(max(id), 0) + 1 FROM component_set), ?1, ?2) ON CONFLICT DO NOTHING";
             db.conn.execute(sql, (&hash, &content))?;
@@ -96,15 +93,15 @@ impl Store {
                     continue;
                 }
                 let blob: Option<i64> = row.get(1)?;
-                let lacks = match by_blob.entry(blob) {
+                let absent = match by_blob.entry(blob) {
                     Entry::Occupied(known) => known.into_mut(),
                     Entry::Vacant(new) => new.insert(reported(conn, blob)?.as_ref().and_then(&missing)),
                 };
-                gaps.unchecked += u64::from(lacks.is_none());
-                let Some(lacks) = lacks.as_ref().filter(|lacks| !lacks.is_empty()) else { continue };
+                gaps.unchecked += u64::from(absent.is_none());
+                let Some(absent) = absent.as_ref().filter(|absent| !absent.is_empty()) else { continue };
                 gaps.total += 1;
                 if gaps.agents.len() < query.limit as usize {
-                    let (uid, components) = (value::uid(&row.get::<_, [u8; 16]>(2)?)?, lacks.clone());
+                    let (uid, components) = (value::uid(&row.get::<_, [u8; 16]>(2)?)?, absent.clone());
                     gaps.agents.push(ComponentGap { uid, name: row.get(3)?, host: row.get(4)?, components });
                 }
             }

@@ -1,26 +1,26 @@
-//! Where a page of a list begins: the place of the last agent of the page before in the list's order. Rows
-//! that come or go meanwhile neither repeat nor hide others.
+//! Keyset pagination cursors: the sort position of the previous page's last agent. Concurrent inserts and deletes
+//! neither repeat nor hide other rows.
 
 use std::fmt;
 use std::str::FromStr;
 
 use super::query::{AgentSort, SortKey};
 
-/// The place after which a page begins. Its text is opaque; it holds nothing secret.
+/// The position after which a page starts. Its text is opaque and holds nothing secret.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Cursor {
     pub(super) sort: AgentSort,
-    pub(super) place: Place,
+    pub(super) position: SortValue,
     pub(super) id: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) enum Place {
+pub(super) enum SortValue {
     Text(String),
     Number(i64),
 }
 
-/// Text that is no cursor.
+/// Error from parsing a `Cursor`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid cursor")]
 pub struct InvalidCursor;
@@ -28,11 +28,11 @@ pub struct InvalidCursor;
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let direction = if self.sort.descending { "-" } else { "" };
-        let place = match &self.place {
-            Place::Text(text) => format!("t{text}"),
-            Place::Number(number) => format!("n{number}"),
+        let position = match &self.position {
+            SortValue::Text(text) => format!("t{text}"),
+            SortValue::Number(number) => format!("n{number}"),
         };
-        let text = format!("{direction}{}:{}:{place}", self.sort.key.as_str(), self.id);
+        let text = format!("{direction}{}:{}:{position}", self.sort.key.as_str(), self.id);
         text.bytes().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
 }
@@ -46,15 +46,15 @@ impl FromStr for Cursor {
         let mut field = || fields.next().ok_or(InvalidCursor);
         let sort = AgentSort::parse(field()?).ok_or(InvalidCursor)?;
         let id = field()?.parse().map_err(|_| InvalidCursor)?;
-        let place = field()?;
-        let place = match (place.split_at_checked(1).ok_or(InvalidCursor)?, sort.key) {
-            (("t", text), SortKey::Name) => Place::Text(text.to_owned()),
+        let position = field()?;
+        let position = match (position.split_at_checked(1).ok_or(InvalidCursor)?, sort.key) {
+            (("t", text), SortKey::Name) => SortValue::Text(text.to_owned()),
             (("n", number), key) if key != SortKey::Name => {
-                Place::Number(number.parse().map_err(|_| InvalidCursor)?)
+                SortValue::Number(number.parse().map_err(|_| InvalidCursor)?)
             }
             _ => return Err(InvalidCursor),
         };
-        Ok(Self { sort, place, id })
+        Ok(Self { sort, position, id })
     }
 }
 
@@ -73,19 +73,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_of_a_cursor_reads_back() {
+    fn cursor_round_trips() {
         for text in ["", "a:b", "é\"'", "-1"] {
             let sort = AgentSort { key: SortKey::Name, descending: true };
-            let cursor = Cursor { sort, place: Place::Text(text.to_owned()), id: 7 };
+            let cursor = Cursor { sort, position: SortValue::Text(text.to_owned()), id: 7 };
             assert_eq!(cursor.to_string().parse(), Ok(cursor));
         }
         let sort = AgentSort { key: SortKey::LastSeen, descending: false };
-        let cursor = Cursor { sort, place: Place::Number(i64::MIN), id: -1 };
+        let cursor = Cursor { sort, position: SortValue::Number(i64::MIN), id: -1 };
         assert_eq!(cursor.to_string().parse(), Ok(cursor));
     }
 
     #[test]
-    fn damaged_text_is_no_cursor() {
+    fn malformed_cursor_is_rejected() {
         let hex = |text: &str| text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>();
         for text in
             ["", "0", "zz", "c3", &hex("name:1:n5"), &hex("name:1:"), &hex("name:x:ta"), &hex("age:1:n1")]

@@ -1,4 +1,4 @@
-//! Enrolment: binds an instance_uid to the credential that it came with, and makes its row.
+//! Enrolment binds an `instance_uid` to the credential that it presented and creates the agent's row.
 
 use model::{CredentialId, UnixMillis};
 
@@ -7,27 +7,25 @@ use super::write::AgentWrite;
 /// An agent that presents a credential.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Enrolment {
-    /// The credential that it presented.
     pub credential: CredentialId,
-    /// Now.
     pub now: UnixMillis,
-    /// Its first state; written with the new row in one transaction. Not used when the agent is known already.
+    /// Its first state, written in the same transaction as the new row. Ignored for a known agent.
     pub first: AgentWrite,
 }
 
-/// What became of an enrolment. All but the first two leave the database as it was.
+/// The result of an enrolment. Only `Enrolled` and `Rebound` change the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EnrolOutcome {
-    /// A new agent: its row is made, with its first state, and bound to the credential. Durable.
+    /// A new agent: its row was created with its first state and bound to the credential. Durable.
     Enrolled,
-    /// A known agent whose own credential was revoked: bound to this one now. Durable; its state is not written.
+    /// A known agent whose credential was revoked, rebound to this one. Durable; its state is not written.
     Rebound {
         /// The credential that was revoked.
         from: CredentialId,
     },
-    /// A known agent, bound to this very credential. Its state is not written.
+    /// A known agent that is already bound to this credential. Its state is not written.
     Known,
-    /// A known agent that is bound to another credential, which is still good. It must be refused.
+    /// A known agent that is bound to another valid credential. It must be refused.
     BoundToOther {
         /// The credential that it is bound to.
         credential: CredentialId,
@@ -41,7 +39,7 @@ pub enum EnrolOutcome {
 }
 
 impl EnrolOutcome {
-    /// Whether the agent may stay.
+    /// Whether the agent is admitted.
     pub const fn is_admitted(self) -> bool {
         matches!(self, Self::Enrolled | Self::Rebound { .. } | Self::Known)
     }

@@ -1,4 +1,4 @@
-//! Figures about all agents: what they run, and what they say of themselves.
+//! Fleet-wide statistics: versions and attribute keys.
 
 mod scoped;
 
@@ -8,14 +8,13 @@ use crate::error::StoreError;
 use crate::store::Store;
 use crate::value;
 
-/// How many agents run a version of something.
+/// The number of agents that run one service version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VersionCount {
     /// `service.name`.
     pub name: String,
     /// `service.version`.
     pub version: String,
-    /// How many.
     pub agents: u64,
 }
 
@@ -23,7 +22,7 @@ impl Store {
     /// The most frequent versions, at most `limit`.
     pub async fn version_counts(&self, limit: u32) -> Result<Vec<VersionCount>, StoreError> {
         self.read(move |reader| {
-            // Counted here: SQLite would sort a row for each agent, which takes it three times as long.
+            // Aggregated here: SQLite would sort one row per agent, which takes three times as long.
             let mut statement = reader.conn.prepare_cached(reader.conn.dialect(
                 "SELECT name, version, 1 FROM agent NOT INDEXED WHERE replaced_by IS NULL",
                 "SELECT name, version, count(*) FROM agent WHERE replaced_by IS NULL GROUP BY name, version",
@@ -56,12 +55,12 @@ impl Store {
         .await
     }
 
-    /// The keys of attributes and labels that some agent has and that begin with a text, whatever its case, in their order,
-    /// at most `limit`. Those of agents that came within the last second may be missing.
-    pub async fn attribute_keys(&self, begin: String, limit: u32) -> Result<Vec<String>, StoreError> {
+    /// Returns up to `limit` attribute and label keys in use that start with `prefix`, case-insensitively and sorted.
+    /// Keys of agents enrolled in the last second may be missing.
+    pub async fn attribute_keys(&self, prefix: String, limit: u32) -> Result<Vec<String>, StoreError> {
         self.read(move |reader| {
-            // A pattern that begins with what is looked for: `%` stands only behind it.
-            let pattern = value::like_pattern(&begin);
+            // Prefix match: keep only the trailing `%`.
+            let pattern = value::like_pattern(&prefix);
             let pattern = pattern.strip_prefix('%').unwrap_or(&pattern);
             let mut statement = reader.conn.prepare_cached(
                 "SELECT k.name FROM attribute_key k WHERE lower(k.name) LIKE ?1 ESCAPE '\\'

@@ -1,4 +1,4 @@
-//! Removes agents, and bulky texts that nobody refers to any more.
+//! Deletes agents and unreferenced blobs.
 
 use model::UnixMillis;
 use opamp_proto::InstanceUid;
@@ -14,12 +14,12 @@ use crate::store::Store;
 use crate::value::{self, unsigned};
 use crate::writer::{Db, Durability};
 
-/// What became of a wish to forget an agent.
+/// The result of a request to forget an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Forgotten {
-    /// It is gone; when it comes back, it must enrol.
+pub enum ForgetOutcome {
+    /// The agent was deleted and must enrol again if it returns.
     Done,
-    /// It is connected, and stays.
+    /// The agent is connected and was not deleted.
     Connected,
     /// There is no such agent.
     Unknown,
@@ -27,7 +27,11 @@ pub enum Forgotten {
 
 impl Store {
     /// Forgets a disconnected agent. Durable.
-    pub async fn forget_agent(&self, uid: InstanceUid, entry: AuditEntry) -> Result<Forgotten, StoreError> {
+    pub async fn forget_agent(
+        &self,
+        uid: InstanceUid,
+        entry: AuditEntry,
+    ) -> Result<ForgetOutcome, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let found = db
                 .conn
@@ -37,20 +41,20 @@ impl Store {
                 })
                 .optional()?;
             match found {
-                None => Ok(Forgotten::Unknown),
-                Some((_, owner, None)) if db.live.contains(unsigned(owner)) => Ok(Forgotten::Connected),
+                None => Ok(ForgetOutcome::Unknown),
+                Some((_, owner, None)) if db.live.contains(unsigned(owner)) => Ok(ForgetOutcome::Connected),
                 Some((id, ..)) => {
                     remove(db, &[(id, uid)])?;
                     audit::record(db, &entry)?;
-                    Ok(Forgotten::Done)
+                    Ok(ForgetOutcome::Done)
                 }
             }
         })
         .await
     }
 
-    /// Forgets those of these agents that are disconnected since before `before`, and returns them. Without an entry it
-    /// only returns them. Durable.
+    /// Forgets those of `uids` that disconnected before `before`, and returns them. Without `entry` this is a dry run.
+    /// Durable.
     pub async fn forget_agents(
         &self,
         uids: Vec<InstanceUid>,
@@ -58,19 +62,20 @@ impl Store {
         entry: Option<AuditEntry>,
     ) -> Result<Vec<InstanceUid>, StoreError> {
         self.write(Durability::Durable, uids.len(), move |db| {
-            let sql = format!("SELECT a.id FROM {FROM} WHERE a.uid = ?1 AND {} < ?2", ended(&db.live));
-            let (mut select, mut gone) = (db.conn.prepare_cached(&sql)?, Vec::new());
+            let sql =
+                format!("SELECT a.id FROM {FROM} WHERE a.uid = ?1 AND {} < ?2", session_end_sql(&db.live));
+            let (mut select, mut matched) = (db.conn.prepare_cached(&sql)?, Vec::new());
             for uid in &uids {
                 let id =
                     select.query_row((uid.as_bytes(), before.0), |row| row.get::<_, i64>(0)).optional()?;
-                gone.extend(id.map(|id| (id, *uid)));
+                matched.extend(id.map(|id| (id, *uid)));
             }
-            if let Some(entry) = entry.as_ref().filter(|_| !gone.is_empty()) {
-                remove(db, &gone)?;
-                let names: Vec<_> = gone.iter().map(|(_, uid)| uid.to_string()).collect();
+            if let Some(entry) = entry.as_ref().filter(|_| !matched.is_empty()) {
+                remove(db, &matched)?;
+                let names: Vec<_> = matched.iter().map(|(_, uid)| uid.to_string()).collect();
                 audit::record(db, &entry.with(Some(serde_json::json!({ "agents": names })), None))?;
             }
-            Ok(gone.into_iter().map(|(_, uid)| uid).collect())
+            Ok(matched.into_iter().map(|(_, uid)| uid).collect())
         })
         .await
     }
@@ -82,12 +87,12 @@ impl Store {
         (since, now): (UnixMillis, UnixMillis),
         limit: u32,
     ) -> Result<Vec<InstanceUid>, StoreError> {
-        self.write(Durability::Behind, limit as usize, move |db| {
+        self.write(Durability::WriteBehind, limit as usize, move |db| {
             let condition = format!(
                 "c.agent_expiry < ?1 - CAST(?3 AS BIGINT) AND {} + c.agent_expiry < ?1 AND NOT EXISTS (
                      SELECT 1 FROM assignment_grant g JOIN assignment r ON r.id = g.assignment_id
                      WHERE g.uid = a.uid AND r.state = 'rolling')",
-                ended(&db.live)
+                session_end_sql(&db.live)
             );
             let sql = format!(
                 "SELECT a.id, a.uid FROM {FROM} JOIN credential c ON c.id = a.credential_id WHERE {condition} LIMIT ?2"
@@ -99,14 +104,14 @@ impl Store {
         .await
     }
 
-    /// Forgets agents that are disconnected since before `before`, unless their token has its own expiry: at most `limit`,
-    /// the longest gone first; which. Call again when the answer is as long as the limit.
+    /// Forgets up to `limit` agents that disconnected before `before`, oldest first, unless their token has its own
+    /// expiry. Returns them; call again if the result has `limit` entries.
     pub async fn expire_agents(
         &self,
         before: UnixMillis,
         limit: u32,
     ) -> Result<Vec<InstanceUid>, StoreError> {
-        self.write(Durability::Behind, limit as usize, move |db| {
+        self.write(Durability::WriteBehind, limit as usize, move |db| {
             let expired = expired(db, before, limit)?;
             remove(db, &expired)?;
             Ok(expired.into_iter().map(|(_, uid)| uid).collect())
@@ -114,12 +119,12 @@ impl Store {
         .await
     }
 
-    /// Removes up to `limit` bulky texts that no agent refers to; how many. Call it once in a while.
+    /// Deletes up to `limit` unreferenced blobs and returns the count. Call it periodically.
     pub async fn sweep_blobs(&self, limit: u32) -> Result<usize, StoreError> {
-        self.write(Durability::Behind, limit as usize, move |db| {
+        self.write(Durability::WriteBehind, limit as usize, move |db| {
             let removed = sweep(db.conn, limit)?;
             if removed > 0 {
-                db.caches.swept(db.conn)?;
+                db.caches.invalidate_blobs(db.conn)?;
             }
             Ok(removed)
         })
@@ -127,8 +132,9 @@ impl Store {
     }
 }
 
-/// When an agent's session ended, or NULL. One of an older server start ended when that was last alive, or was heard later.
-fn ended(live: &Live) -> String {
+/// SQL for when an agent's session ended, or NULL. A session of a dead server ended at the later of that server's last
+/// heartbeat and the agent's last message.
+fn session_end_sql(live: &Live) -> String {
     format!(
         "CASE WHEN a.disconnected_at IS NOT NULL THEN a.disconnected_at WHEN a.owner_epoch IN {live} THEN NULL
              ELSE max(a.last_seen, coalesce(s.alive_at, a.last_seen)) END"
@@ -141,7 +147,7 @@ fn expired(db: &Db<'_>, before: UnixMillis, limit: u32) -> Result<Vec<(i64, Inst
              SELECT a.id, a.uid, {} AS ended FROM {FROM}
              WHERE a.credential_id NOT IN (SELECT id FROM credential WHERE agent_expiry IS NOT NULL)) AS gone
          WHERE ended < ?1 ORDER BY ended, id LIMIT ?2",
-        ended(&db.live)
+        session_end_sql(&db.live)
     ))?;
     agents(statement.query((before.0, limit))?)
 }
@@ -155,7 +161,7 @@ fn agents(mut rows: Rows<'_>) -> Result<Vec<(i64, InstanceUid)>, StoreError> {
 }
 
 fn remove(db: &mut Db<'_>, agents: &[(i64, InstanceUid)]) -> Result<(), StoreError> {
-    // What earlier calls left to do may speak of these agents.
+    // Deferred work from earlier calls may refer to these agents.
     Pending::flush(db)?;
     for (id, uid) in agents {
         remove_report(db, *id)?;
@@ -165,19 +171,19 @@ fn remove(db: &mut Db<'_>, agents: &[(i64, InstanceUid)]) -> Result<(), StoreErr
     Ok(())
 }
 
-/// Removes the row, and what its neighbours in a line of replacements say of it.
+/// Deletes the row, and the links to it from its predecessor and successor.
 fn remove_row(conn: &Connection, uid: InstanceUid) -> Result<(), StoreError> {
     for sql in ["DELETE FROM agent_override WHERE uid = ?1", "DELETE FROM assignment_grant WHERE uid = ?1"] {
         conn.prepare_cached(sql)?.submit([uid.as_bytes()])?;
     }
-    let (by, of) = conn
+    let (successor, predecessor) = conn
         .prepare_cached("DELETE FROM agent WHERE uid = ?1 RETURNING replaced_by, replaces")?
         .query_row([uid.as_bytes()], |row| {
-        Ok((row.get::<_, Option<Vec<u8>>>(0)?, row.get::<_, Option<Vec<u8>>>(1)?))
-    })?;
+            Ok((row.get::<_, Option<Vec<u8>>>(0)?, row.get::<_, Option<Vec<u8>>>(1)?))
+        })?;
     for (sql, other) in [
-        ("UPDATE agent SET replaces = NULL WHERE uid = ?1 AND replaces = ?2", by),
-        ("UPDATE agent SET replaced_by = NULL WHERE uid = ?1 AND replaced_by = ?2", of),
+        ("UPDATE agent SET replaces = NULL WHERE uid = ?1 AND replaces = ?2", successor),
+        ("UPDATE agent SET replaced_by = NULL WHERE uid = ?1 AND replaced_by = ?2", predecessor),
     ] {
         if let Some(other) = other {
             conn.prepare_cached(sql)?.execute((other, uid.as_bytes()))?;
@@ -212,7 +218,7 @@ fn remove_report(db: &mut Db<'_>, id: i64) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Bulky texts that someone let go of: those that nobody else has are removed.
+/// Deletes the blobs in `blob_unused` that no report references.
 fn sweep(conn: &Connection, limit: u32) -> Result<usize, StoreError> {
     let mut select = conn.prepare_cached(
         "SELECT u.id, EXISTS (SELECT 1 FROM agent_report r WHERE r.effective_config = u.id)

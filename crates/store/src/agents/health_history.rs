@@ -12,7 +12,7 @@ use crate::error::StoreError;
 use crate::store::Store;
 use crate::writer::Db;
 
-const KEPT: i64 = 50;
+const MAX_HISTORY: i64 = 50;
 
 /// Records a change. An agent that starts healthy has none.
 pub(super) fn record(
@@ -33,7 +33,7 @@ pub(super) fn record(
     db.conn.prepare_cached(insert)?.submit((id, write.last_seen.0, error))?;
     let trim = "DELETE FROM agent_health_change WHERE agent_id = ?1 AND at <= (
                     SELECT at FROM agent_health_change WHERE agent_id = ?1 ORDER BY at DESC LIMIT 1 OFFSET ?2)";
-    db.conn.prepare_cached(trim)?.submit((id, KEPT))?;
+    db.conn.prepare_cached(trim)?.submit((id, MAX_HISTORY))?;
     Ok(())
 }
 
@@ -44,7 +44,7 @@ fn first_error(health: &wire::ComponentHealth) -> Option<&str> {
 }
 
 impl Store {
-    /// When an agent became unhealthy, with the cause, and when it recovered; the newest first.
+    /// Returns when an agent became unhealthy, with the cause, and when it recovered; newest first.
     pub async fn health_changes(
         &self,
         uid: InstanceUid,

@@ -1,20 +1,20 @@
-//! The part of an agent's row that changes while it lives, and how a write changes it.
+//! The frequently updated columns of an agent's row, and how a write changes them.
 
 use agent_config::redact::{abbreviate, redact_message};
 use model::{RemoteConfigState, SessionEpoch, UnixMillis};
 use opamp_proto::Part;
 use opamp_proto::wire::{self, Message as _};
 
-use super::attributes::cut;
+use super::attributes::truncate;
 use super::row::transport_number;
 use super::write::{AgentWrite, Mark};
 
-/// The longest status text and error text in a row, in bytes; the whole texts are in the report.
+/// Maximum lengths of the status and error columns, in bytes. The full texts are in the report.
 const MAX_STATUS: usize = 256;
 pub(super) const MAX_ERROR: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Hot {
+pub(super) struct HotColumns {
     pub(super) epoch: SessionEpoch,
     pub(super) last_seen: UnixMillis,
     pub(super) connected_since: i64,
@@ -38,7 +38,7 @@ pub(super) struct RemoteConfigColumns {
 }
 
 impl RemoteConfigColumns {
-    /// What a row says of an encoded status. What cannot be decoded was refused by the session already.
+    /// Extracts the columns from an encoded status. The session has already rejected invalid ones.
     pub(super) fn of(bytes: &[u8]) -> Option<Self> {
         let wire = wire::RemoteConfigStatus::decode(bytes).ok()?;
         let number = wire.status;
@@ -51,8 +51,8 @@ impl RemoteConfigColumns {
     }
 }
 
-impl Hot {
-    /// A row of which nothing is known yet.
+impl HotColumns {
+    /// Creates the initial columns of a new agent.
     pub(super) fn new(epoch: SessionEpoch, last_seen: UnixMillis) -> Self {
         Self {
             epoch,
@@ -71,16 +71,18 @@ impl Hot {
         }
     }
 
-    /// Makes the changes that a write asks for.
-    pub(super) fn take(&mut self, write: &AgentWrite) {
+    /// Applies a write.
+    pub(super) fn apply(&mut self, write: &AgentWrite) {
         let AgentWrite { uid: _, epoch, last_seen: _, sequence_num, capabilities, session, mark, parts } =
             write;
         if self.epoch != *epoch {
             self.epoch = *epoch;
-            // Marks of an older session say nothing of this one.
-            (self.silent_since, self.disconnected_at, self.departed) = (None, None, false);
+            // Marks from an older session do not apply to this one.
+            self.silent_since = None;
+            self.disconnected_at = None;
+            self.departed = false;
         }
-        // A write that only sets a mark has no number.
+        // A write that only sets a mark has no sequence number.
         if *sequence_num != 0 || session.is_some() {
             self.sequence_num = *sequence_num;
         }
@@ -88,12 +90,14 @@ impl Hot {
             self.transport = transport_number(session.transport);
             self.peer_address.clone_from(&session.peer_address);
             self.connected_since = session.since.0;
-            (self.silent_since, self.disconnected_at, self.departed) = (None, None, false);
+            self.silent_since = None;
+            self.disconnected_at = None;
+            self.departed = false;
         }
         match mark {
             None => {}
             Some(Mark::Silent(at)) => self.silent_since = Some(at.0),
-            Some(Mark::Heard) => self.silent_since = None,
+            Some(Mark::Resumed) => self.silent_since = None,
             Some(Mark::Disconnected(at)) => self.disconnected_at = Some(at.0),
             Some(Mark::Departed(at)) => (self.disconnected_at, self.departed) = (Some(at.0), true),
         }
@@ -101,32 +105,32 @@ impl Hot {
             self.capabilities = capabilities.bits();
         }
         if let Some(bytes) = parts.get(Part::Health) {
-            self.take_health(bytes);
+            self.apply_health(bytes);
         }
         if let Some(status) = parts.get(Part::RemoteConfigStatus) {
-            self.take_remote_config(status);
+            self.apply_remote_config(status);
         }
     }
 
-    fn take_health(&mut self, bytes: &[u8]) {
+    fn apply_health(&mut self, bytes: &[u8]) {
         let (healthy, status) = health_of(bytes);
         self.healthy = Some(healthy);
-        // A password that is cut in two could not be masked when it is shown.
+        // Redact before truncating: a cut password could not be masked later.
         let masked = (status.len() > MAX_STATUS).then(|| redact_message(status));
-        let status = cut(masked.as_deref().unwrap_or(status), MAX_STATUS);
+        let status = truncate(masked.as_deref().unwrap_or(status), MAX_STATUS);
         if self.health_status != status {
             status.clone_into(&mut self.health_status);
         }
     }
 
-    fn take_remote_config(&mut self, bytes: &[u8]) {
+    fn apply_remote_config(&mut self, bytes: &[u8]) {
         if let Some(columns) = RemoteConfigColumns::of(bytes) {
             self.remote_config = columns;
         }
     }
 
-    /// Whether the row must be written. The last message's time and number alone are no reason: else every
-    /// heartbeat would be a write.
+    /// Whether the row must be written. `last_seen` and `sequence_num` are ignored, or every heartbeat would be a
+    /// write.
     pub(super) fn differs(&self, stored: &Self) -> bool {
         let Self {
             epoch,
@@ -157,8 +161,8 @@ impl Hot {
     }
 }
 
-/// `healthy` and `status` of an encoded ComponentHealth. Read by hand: decoding the tree of components for two
-/// fields would cost more than writing the row.
+/// Reads `healthy` and `status` from an encoded `ComponentHealth`. Parsed manually, because decoding the component tree
+/// would cost more than writing the row.
 fn health_of(bytes: &[u8]) -> (bool, &str) {
     use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
     let (mut healthy, mut status, mut rest) = (false, "", bytes);

@@ -1,6 +1,6 @@
-//! Labels of agents. A label is in the index of attributes as one more value of its key, so that one index answers
-//! selectors over both; a row of the index goes when neither the label nor an attribute holds it any more. A second
-//! row, under the negated number of the key, holds only labels: scopes and `label:` requirements read that one.
+//! Agent labels. A label is indexed as an additional value of its key, so one index serves selectors over labels and
+//! attributes; an entry is removed once neither holds it. A second row, under the negated key ID, holds only labels,
+//! for scopes and `label:` requirements.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -21,35 +21,34 @@ use crate::value;
 use crate::version::Expected;
 use crate::writer::{Db, Durability};
 
-/// Agents that are labelled in one transaction. Agents report all the time and must not wait for a fleet.
+/// Maximum number of agents labelled per transaction, so that a fleet-wide change does not block reports.
 const CHUNK: usize = 1000;
 
-/// Whose labels are to change.
+/// The agents whose labels to change.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LabelTarget {
-    /// Those of the agents that meet a selector, replaced ones too.
+    /// Agents that match a selector, including replaced ones.
     Selector(Selector),
-    /// Those of these agents.
     Agents(Vec<InstanceUid>),
-    /// Those of one agent, if their [`model::label::version`] is one of these.
+    /// One agent, if the `model::label::version` of its labels is as expected.
     One(InstanceUid, Expected),
 }
 
-/// What became of a change.
+/// The result of a label change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LabelReport {
-    /// How many agents were meant and are there.
+    /// Number of targeted agents that exist.
     pub matched: usize,
-    /// The agents whose labels are others now, with all that they have.
+    /// The agents whose labels changed, with their new labels.
     pub changed: Vec<(InstanceUid, Labels)>,
-    /// Agents that would have had too many labels; theirs stay as they are.
-    pub full: Vec<InstanceUid>,
+    /// Agents left unchanged because they would exceed the label limit.
+    pub over_limit: Vec<InstanceUid>,
 }
 
 impl Store {
-    /// Changes labels. Durable; many agents are labelled in several transactions, so that a failure in the middle
-    /// leaves some done: the same call again does the rest. `entry` is written once, with the first agent that changes;
-    /// when one agent is meant, with its labels before and after.
+    /// Changes labels. Durable. Large targets span several transactions, so a failure can leave a partial result;
+    /// repeating the call completes it. `entry` is written once, with the first changed agent, and includes the labels
+    /// before and after for a single agent.
     pub async fn label_agents(
         &self,
         target: LabelTarget,
@@ -65,9 +64,9 @@ impl Store {
             }
             LabelTarget::Selector(selector) => self.read(move |reader| selected(reader, &selector)).await?,
         };
-        let mut whole = LabelReport::default();
+        let mut total = LabelReport::default();
         for chunk in uids.chunks(CHUNK) {
-            let entry = whole.changed.is_empty().then(|| entry.clone());
+            let entry = total.changed.is_empty().then(|| entry.clone());
             let (chunk, change, expected) = (chunk.to_vec(), change.clone(), expected.clone());
             let weight = chunk.len();
             let part = self
@@ -75,23 +74,23 @@ impl Store {
                     label_chunk(db, &chunk, (&change, &expected), entry.as_ref())
                 })
                 .await?;
-            whole.matched += part.matched;
-            whole.changed.extend(part.changed);
-            whole.full.extend(part.full);
+            total.matched += part.matched;
+            total.changed.extend(part.changed);
+            total.over_limit.extend(part.over_limit);
         }
-        Ok(whole)
+        Ok(total)
     }
 
-    /// The labels of an agent; none for one that is not known.
+    /// Returns an agent's labels; empty for an unknown agent.
     pub async fn labels(&self, uid: InstanceUid) -> Result<Labels, StoreError> {
-        self.read(move |reader| of(&reader.conn, uid)).await
+        self.read(move |reader| load(&reader.conn, uid)).await
     }
 
-    /// The same for several agents.
+    /// Returns the labels of several agents.
     pub async fn labels_of(&self, uids: Vec<InstanceUid>) -> Result<Vec<(InstanceUid, Labels)>, StoreError> {
         self.read(move |reader| {
             prefetch(&reader.conn, uids.iter())?;
-            uids.iter().map(|uid| Ok((*uid, of(&reader.conn, *uid)?))).collect()
+            uids.iter().map(|uid| Ok((*uid, load(&reader.conn, *uid)?))).collect()
         })
         .await
     }
@@ -113,7 +112,7 @@ fn all(reader: &Reader) -> Result<HashMap<InstanceUid, Labels>, StoreError> {
     Ok(all)
 }
 
-/// The agents that a selector selects, in the order of their rows.
+/// Returns the agents that match a selector, in row order.
 fn selected(reader: &Reader, selector: &Selector) -> Result<Vec<InstanceUid>, StoreError> {
     let transaction = reader.conn.snapshot()?;
     let selected = Selected::of(&transaction, selector)?;
@@ -132,7 +131,7 @@ fn selected(reader: &Reader, selector: &Selector) -> Result<Vec<InstanceUid>, St
 
 const SELECT: &str = "SELECT key, value FROM agent_label WHERE uid = ?1";
 
-/// Prepares [`of`] for many agents.
+/// Prefetches the labels of many agents.
 pub(super) fn prefetch<'u>(
     conn: &Connection,
     uids: impl Iterator<Item = &'u InstanceUid>,
@@ -140,8 +139,7 @@ pub(super) fn prefetch<'u>(
     Ok(conn.prepare_cached(SELECT)?.prefetch(uids.map(|uid| [uid.as_bytes()]))?)
 }
 
-/// The labels of an agent.
-pub(super) fn of(conn: &Connection, uid: InstanceUid) -> Result<Labels, StoreError> {
+pub(super) fn load(conn: &Connection, uid: InstanceUid) -> Result<Labels, StoreError> {
     let mut statement = conn.prepare_cached(SELECT)?;
     let rows = statement.query_map([uid.as_bytes()], |row| Ok((row.get(0)?, row.get(1)?)))?;
     Ok(rows.collect::<Result<_, _>>()?)
@@ -162,10 +160,10 @@ fn label_chunk(
             continue;
         };
         report.matched += 1;
-        let before = of(db.conn, *uid)?;
+        let before = load(db.conn, *uid)?;
         expected.check(model::label::version(&before), "the labels")?;
         let Ok(after) = change.apply(&before) else {
-            report.full.push(*uid);
+            report.over_limit.push(*uid);
             continue;
         };
         if after == before {
@@ -173,40 +171,47 @@ fn label_chunk(
         }
         write(db, (id, *uid), &before, &after)?;
         if let Some(entry) = entry.filter(|_| report.changed.is_empty()) {
-            // Which one, where the request named it in another way.
-            let one = (uids.len() == 1)
-                .then(|| entry.about(format!("agent/{uid}")).with(Some(json!(before)), Some(json!(after))));
-            audit::record(db, one.as_ref().unwrap_or(entry))?;
+            // Name the agent, which the request may have identified in another way.
+            let single = (uids.len() == 1).then(|| {
+                entry.with_object(format!("agent/{uid}")).with(Some(json!(before)), Some(json!(after)))
+            });
+            audit::record(db, single.as_ref().unwrap_or(entry))?;
         }
         report.changed.push((*uid, after));
     }
     Ok(report)
 }
 
-/// Gives an agent the labels of the token that it has just enrolled with.
-pub(super) fn give(db: &mut Db<'_>, uid: InstanceUid, token: CredentialId) -> Result<(), StoreError> {
+/// Applies an enrolment token's labels to a newly enrolled agent.
+pub(super) fn apply_token_labels(
+    db: &mut Db<'_>,
+    uid: InstanceUid,
+    token: CredentialId,
+) -> Result<(), StoreError> {
     if db.pending.token_labels.as_ref().is_none_or(|(known, _)| *known != token) {
         let mut select = db.conn.prepare_cached("SELECT agent_labels FROM credential WHERE id = ?1")?;
         let text = select.query_row([token.0], |row| row.get::<_, String>(0))?;
         db.pending.token_labels = Some((token, crate::credentials::agent_labels(&text)));
     }
-    let Some((_, given)) = db.pending.token_labels.clone().filter(|(_, given)| !given.is_empty()) else {
+    let Some((_, token_labels)) =
+        db.pending.token_labels.clone().filter(|(_, token_labels)| !token_labels.is_empty())
+    else {
         return Ok(());
     };
     let mut select = db.conn.prepare_cached("SELECT id FROM agent WHERE uid = ?1")?;
     let id = select.query_row([uid.as_bytes()], |row| row.get(0))?;
-    let before = of(db.conn, uid)?;
+    let before = load(db.conn, uid)?;
     let mut after = before.clone();
-    after.extend(given);
-    if db.index_later {
+    after.extend(token_labels);
+    if db.defer_index {
         Pending::defer(db, id)?;
     }
     write(db, (id, uid), &before, &after)
 }
 
-/// Takes away the labels of an agent that is forgotten. Its attributes are gone already.
+/// Removes the labels of a deleted agent. Its attributes are already removed.
 pub(super) fn remove_all(db: &mut Db<'_>, (id, uid): (i64, InstanceUid)) -> Result<(), StoreError> {
-    let before = of(db.conn, uid)?;
+    let before = load(db.conn, uid)?;
     if before.is_empty() { Ok(()) } else { write(db, (id, uid), &before, &Labels::new()) }
 }
 
@@ -217,12 +222,12 @@ fn write(
     after: &Labels,
 ) -> Result<(), StoreError> {
     db.conn.prepare_cached(SELECT)?.invalidate([uid.as_bytes()])?;
-    let gone: Vec<_> = before.iter().filter(|(key, value)| after.get(*key) != Some(value)).collect();
-    if !gone.is_empty() {
+    let removed: Vec<_> = before.iter().filter(|(key, value)| after.get(*key) != Some(value)).collect();
+    if !removed.is_empty() {
         let description = description(db.conn, id)?;
         let attributes = attributes::decode(description.as_deref());
-        let said = attributes::index_rows(&attributes);
-        for (key, value) in gone {
+        let reported = attributes::index_rows(&attributes);
+        for (key, value) in removed {
             if !after.contains_key(key) {
                 let mut delete =
                     db.conn.prepare_cached("DELETE FROM agent_label WHERE uid = ?1 AND key = ?2")?;
@@ -230,7 +235,7 @@ fn write(
             }
             let key_id = db.caches.key_id(db.conn, key)?;
             db.pending.index.remove(-key_id, value, id);
-            if said.binary_search(&(key.as_str(), Cow::Borrowed(value.as_str()))).is_err() {
+            if reported.binary_search(&(key.as_str(), Cow::Borrowed(value.as_str()))).is_err() {
                 db.pending.index.remove(key_id, value, id);
             }
         }

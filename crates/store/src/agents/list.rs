@@ -1,5 +1,5 @@
-//! Lists and counts of agents. The selector gives a set of agents, the other filters are a condition in SQL;
-//! one pass over what both leave counts them and keeps the page. Values are bound, never written into the text.
+//! Lists and counts agents. The selector yields a set of IDs and the other filters an SQL condition; one pass over
+//! their intersection counts the agents and collects the page. Values are always bound, never interpolated.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -7,7 +7,7 @@ use std::collections::BinaryHeap;
 use model::{AgentSummary, ConfigState, ConnectionState};
 use rusqlite::types::{Value, ValueRef};
 
-use super::cursor::{Cursor, Place};
+use super::cursor::{Cursor, SortValue};
 use super::query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 use super::row::{self, COLUMNS, FROM};
 use super::search::{self, Search};
@@ -21,12 +21,12 @@ use crate::store::Store;
 use crate::value::unsigned;
 
 impl Store {
-    /// A page of agents. [`StoreError::Cursor`] when the cursor was made for another order.
+    /// Returns a page of agents, or `StoreError::Cursor` if the cursor is for another sort order.
     pub async fn list_agents(&self, query: AgentQuery) -> Result<AgentPage, StoreError> {
         self.read(move |reader| page(reader, &query)).await
     }
 
-    /// How many agents there are.
+    /// Returns agent counts by state.
     pub async fn agent_counts(&self) -> Result<AgentCounts, StoreError> {
         self.read(counts).await
     }
@@ -36,7 +36,7 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
     if query.cursor.as_ref().is_some_and(|cursor| cursor.sort != query.sort) {
         return Err(StoreError::Cursor);
     }
-    // All that is read is of one moment.
+    // Read everything from one snapshot.
     let transaction = reader.conn.snapshot()?;
     let limit = query.limit.clamp(1, AgentQuery::MAX_LIMIT) as usize;
     let live = Live::load(&transaction)?;
@@ -53,34 +53,35 @@ fn page(reader: &Reader, query: &AgentQuery) -> Result<AgentPage, StoreError> {
         }
     }
     let is_plain = is_plain && !condition.is_filtered;
-    let (total, mut places) = if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
+    let (total, mut positions) = if is_plain && by_name::is_worthwhile(&selected, last_id, limit) {
         by_name::page(&transaction, selected, query, (last_id, limit + 1))?
     } else if transaction.is_postgres() {
         pushdown::page(&transaction, &live, (&selected, condition), query, (last_id, limit + 1))?
     } else {
-        let mut best = Best::new(query, limit + 1);
-        scan(&transaction, &live, (&selected, condition), query, last_id, &mut best)?;
-        (best.total, best.into_places())
+        let mut top = TopN::new(query, limit + 1);
+        scan(&transaction, &live, (&selected, condition), query, last_id, &mut top)?;
+        (top.total, top.into_positions())
     };
-    let has_more = places.len() > limit;
-    places.truncate(limit);
-    let last = places.last().filter(|_| has_more).cloned();
-    let next = last.map(|(place, id)| Cursor { sort: query.sort, place, id });
-    Ok(AgentPage { items: summaries(&transaction, &places, &live)?, next, total })
+    let has_more = positions.len() > limit;
+    positions.truncate(limit);
+    let last = positions.last().filter(|_| has_more).cloned();
+    let next = last.map(|(position, id)| Cursor { sort: query.sort, position, id });
+    Ok(AgentPage { items: summaries(&transaction, &positions, &live)?, next, total })
 }
 
 fn summaries(
     conn: &Connection,
-    places: &[(Place, i64)],
+    positions: &[(SortValue, i64)],
     live: &Live,
 ) -> Result<Vec<AgentSummary>, StoreError> {
     let mut select = conn.prepare_cached(&format!("SELECT {COLUMNS} FROM {FROM} WHERE a.id = ?1"))?;
-    select.prefetch(places.iter().map(|(_, id)| [id]))?;
-    let summaries = places.iter().map(|(_, id)| select.query_row([id], |row| Ok(row::summary(row, live)))?);
+    select.prefetch(positions.iter().map(|(_, id)| [id]))?;
+    let summaries =
+        positions.iter().map(|(_, id)| select.query_row([id], |row| Ok(row::summary(row, live)))?);
     let mut summaries = summaries.collect::<Result<Vec<_>, StoreError>>()?;
     labels::prefetch(conn, summaries.iter().map(|summary| &summary.uid))?;
     for summary in &mut summaries {
-        summary.labels = labels::of(conn, summary.uid)?;
+        summary.labels = labels::load(conn, summary.uid)?;
     }
     Ok(summaries)
 }
@@ -91,16 +92,16 @@ pub(super) fn last_id(conn: &Connection) -> Result<usize, StoreError> {
     Ok(usize::try_from(id).unwrap_or(0))
 }
 
-/// Shows every agent of the question to `best`.
+/// Feeds every agent that matches the query to the top-N collector.
 fn scan(
     conn: &Connection,
     live: &Live,
     (selected, mut condition): (&Selected, Condition),
     query: &AgentQuery,
     last_id: usize,
-    best: &mut Best<'_>,
+    top: &mut TopN<'_>,
 ) -> Result<(), StoreError> {
-    // For more, reading all rows is quicker than looking them up one by one.
+    // For larger sets, a full scan is faster than individual lookups.
     if let Selected::Only(ids) = selected
         && ids.len() <= (last_id / 12).max(2000)
     {
@@ -120,56 +121,56 @@ fn scan(
             continue;
         }
         if let Some(search) = &search
-            && !search.finds(&row, 2)?
+            && !search.matches(&row, 2)?
         {
             continue;
         }
-        best.offer(row.get_ref(1)?, id)?;
+        top.offer(row.get_ref(1)?, id)?;
     }
     Ok(())
 }
 
-/// Counts agents and keeps the first of them in the question's order, from its cursor on.
-struct Best<'q> {
+/// Counts agents and retains the first N after the cursor, in the query's order.
+struct TopN<'q> {
     sort: AgentSort,
-    after: Option<(&'q Place, i64)>,
+    after: Option<(&'q SortValue, i64)>,
     capacity: usize,
-    /// The last of the order on top.
-    kept: BinaryHeap<Kept>,
+    /// A max-heap: the last agent in sort order is on top.
+    heap: BinaryHeap<HeapEntry>,
     total: u64,
 }
 
-/// An agent at its place, ordered as the question wants.
+/// An agent's sort position, ordered as the query requests.
 #[derive(PartialEq, Eq)]
-struct Kept {
-    place: Place,
+struct HeapEntry {
+    position: SortValue,
     id: i64,
     descending: bool,
 }
 
-impl Ord for Kept {
+impl Ord for HeapEntry {
     fn cmp(&self, other: &Self) -> Ordering {
-        let order = self.place.cmp(&other.place).then(self.id.cmp(&other.id));
+        let order = self.position.cmp(&other.position).then(self.id.cmp(&other.id));
         if self.descending { order.reverse() } else { order }
     }
 }
 
-impl PartialOrd for Kept {
+impl PartialOrd for HeapEntry {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<'q> Best<'q> {
+impl<'q> TopN<'q> {
     fn new(query: &'q AgentQuery, capacity: usize) -> Self {
-        let after = query.cursor.as_ref().map(|cursor| (&cursor.place, cursor.id));
-        Self { sort: query.sort, after, capacity, kept: BinaryHeap::with_capacity(capacity + 1), total: 0 }
+        let after = query.cursor.as_ref().map(|cursor| (&cursor.position, cursor.id));
+        Self { sort: query.sort, after, capacity, heap: BinaryHeap::with_capacity(capacity + 1), total: 0 }
     }
 
-    fn offer(&mut self, place: ValueRef<'_>, id: i64) -> Result<(), StoreError> {
+    fn offer(&mut self, position: ValueRef<'_>, id: i64) -> Result<(), StoreError> {
         self.total += 1;
-        let is_after = |other: &Place, other_id: i64| -> Result<bool, StoreError> {
-            let order = compare(place, other)?.then(id.cmp(&other_id));
+        let is_after = |other: &SortValue, other_id: i64| -> Result<bool, StoreError> {
+            let order = compare(position, other)?.then(id.cmp(&other_id));
             Ok(order == if self.sort.descending { Ordering::Less } else { Ordering::Greater })
         };
         if let Some((cursor, cursor_id)) = self.after
@@ -177,40 +178,40 @@ impl<'q> Best<'q> {
         {
             return Ok(());
         }
-        if self.kept.len() == self.capacity {
-            if let Some(last) = self.kept.peek()
-                && is_after(&last.place, last.id)?
+        if self.heap.len() == self.capacity {
+            if let Some(last) = self.heap.peek()
+                && is_after(&last.position, last.id)?
             {
                 return Ok(());
             }
-            self.kept.pop();
+            self.heap.pop();
         }
-        self.kept.push(Kept { place: owned(place)?, id, descending: self.sort.descending });
+        self.heap.push(HeapEntry { position: owned(position)?, id, descending: self.sort.descending });
         Ok(())
     }
 
-    fn into_places(self) -> Vec<(Place, i64)> {
-        self.kept.into_sorted_vec().into_iter().map(|kept| (kept.place, kept.id)).collect()
+    fn into_positions(self) -> Vec<(SortValue, i64)> {
+        self.heap.into_sorted_vec().into_iter().map(|entry| (entry.position, entry.id)).collect()
     }
 }
 
-fn compare(value: ValueRef<'_>, place: &Place) -> Result<Ordering, StoreError> {
-    match (value, place) {
-        (ValueRef::Text(text), Place::Text(place)) => Ok(text.cmp(place.as_bytes())),
-        (ValueRef::Integer(number), Place::Number(place)) => Ok(number.cmp(place)),
+fn compare(value: ValueRef<'_>, position: &SortValue) -> Result<Ordering, StoreError> {
+    match (value, position) {
+        (ValueRef::Text(text), SortValue::Text(position)) => Ok(text.cmp(position.as_bytes())),
+        (ValueRef::Integer(number), SortValue::Number(position)) => Ok(number.cmp(position)),
         _ => Err(StoreError::Corrupt("list position")),
     }
 }
 
-pub(super) fn owned(value: ValueRef<'_>) -> Result<Place, StoreError> {
+pub(super) fn owned(value: ValueRef<'_>) -> Result<SortValue, StoreError> {
     match value {
-        ValueRef::Text(text) => Ok(Place::Text(String::from_utf8_lossy(text).into_owned())),
-        ValueRef::Integer(number) => Ok(Place::Number(number)),
+        ValueRef::Text(text) => Ok(SortValue::Text(String::from_utf8_lossy(text).into_owned())),
+        ValueRef::Integer(number) => Ok(SortValue::Number(number)),
         _ => Err(StoreError::Corrupt("list position")),
     }
 }
 
-/// The order in SQL. States and healths have the order of [`SortKey`]'s words.
+/// Returns the SQL sort expression. State and health sort in the order that `SortKey` documents.
 pub(super) fn sort_expression(key: SortKey, live: &Live) -> String {
     match key {
         SortKey::Name => "a.name".to_owned(),
@@ -228,7 +229,7 @@ pub(super) fn sort_expression(key: SortKey, live: &Live) -> String {
     }
 }
 
-/// Whether a row's session lasts.
+/// SQL condition for an open session.
 pub(super) fn connected(live: &Live) -> String {
     format!("a.disconnected_at IS NULL AND a.owner_epoch IN {live}")
 }
@@ -266,16 +267,16 @@ pub(super) struct Condition {
 }
 
 impl Condition {
-    /// What a query asks for beside its selector and [`session_tests`].
+    /// Builds the filters other than the selector and `session_tests`.
     fn of(query: &AgentQuery) -> Self {
         let text = if query.include_replaced { "TRUE" } else { "a.replaced_by IS NULL" };
         let mut condition = Self { text: text.to_owned(), values: Vec::new(), is_filtered: false };
-        condition.about_config(query);
+        condition.add_config_filters(query);
         condition
     }
 
-    /// What is asked for of an agent's configuration. No row says that nothing is assigned.
-    fn about_config(&mut self, query: &AgentQuery) {
+    /// Adds the configuration filters. An agent without a row has nothing assigned.
+    fn add_config_filters(&mut self, query: &AgentQuery) {
         let table = super::slots::table(query.slot);
         match query.config_state {
             None => {}
@@ -311,7 +312,7 @@ impl Condition {
         self.text.push_str(text);
     }
 
-    /// Binds a value; the placeholder that stands for it.
+    /// Binds a value and returns its placeholder.
     pub(super) fn bind(&mut self, value: Value) -> String {
         self.values.push(value);
         format!("?{}", self.values.len())

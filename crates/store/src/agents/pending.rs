@@ -1,53 +1,53 @@
-//! What writes leave to be done later, once for all of them: the index of attributes, and the search for
-//! replacements, which reads that index.
+//! Work that writes defer and batch: updating the attribute index, and the search for replacements, which reads that
+//! index.
 //!
-//! Most calls leave it to the end of their transaction. Enrolments come one by one, each waits for the disk, and the
-//! values of a new agent lie all over the index: they leave it for up to a second, to a transaction that nobody waits
-//! for. Until then the setting [`UNINDEXED`] holds the first row that the index may not know; it is written in the
-//! transaction of the enrolment and removed in the one that brings the index up to date, so that after a crash the
-//! next start knows what to add. Whoever reads has it brought up to date first: see `Store::read`.
+//! Most calls defer it to the end of their transaction. Enrolments arrive one by one, each waits for an fsync, and a
+//! new agent's values are scattered over the index, so they defer it for up to a second, to a background transaction.
+//! Meanwhile the setting `UNINDEXED` holds the first row that may be missing from the index. It is written in the
+//! enrolment's transaction and removed in the one that updates the index, so that a restart after a crash knows what to
+//! add. Reads flush the work first; see `Store::read`.
 
 use std::time::{Duration, Instant};
 
 use model::{CredentialId, Labels};
 
 use super::attributes::{self, IndexChanges};
-use super::replace::{self, Came};
-use super::statements::CredentialMarks;
+use super::replace::{self, Arrived};
+use super::statements::CredentialTimestamps;
 use super::write::Replaced;
 use crate::error::StoreError;
 use crate::sql::{Connection, OptionalExtension};
 use crate::writer::Db;
 
-/// The setting that says from which row on the index may be incomplete.
+/// The setting that holds the first row that may be missing from the index.
 const UNINDEXED: &str = "unindexed_from";
-/// The setting that says that the index lacks the rows that hold only labels.
+/// The setting that marks the label-only index rows as missing.
 const LABELS_UNINDEXED: &str = "labels_unindexed";
-/// Agents after which the index is brought up to date although more are coming.
+/// Number of new agents that forces an index update.
 const MAX_AGENTS: usize = 4_000;
 const HAS_SETTING: &str = "SELECT 1 FROM setting WHERE name = ?1";
-/// How long it may be behind.
+/// Maximum index lag.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Pending {
     pub(super) index: IndexChanges,
-    /// The credential asked for last: agents that come together mostly bring the same.
-    pub(super) credential: Option<(CredentialId, Option<CredentialMarks>)>,
-    /// The labels that the last enrolment token gives.
+    /// The last credential looked up: agents that enrol together usually share one.
+    pub(super) credential: Option<(CredentialId, Option<CredentialTimestamps>)>,
+    /// The labels of the last enrolment token used.
     pub(super) token_labels: Option<(CredentialId, Labels)>,
     /// New agents, which may be successors of old ones.
-    pub(super) came: Vec<Came>,
-    /// Agents that went, whose successors may be here already.
-    pub(super) went: Vec<i64>,
-    /// What the setting says, and since when.
+    pub(super) arrivals: Vec<Arrived>,
+    /// Disconnected agents, whose successors may already exist.
+    pub(super) departures: Vec<i64>,
+    /// The value of `UNINDEXED`, and when it was first set.
     unindexed: Option<(i64, Instant)>,
-    /// What was left to do is not known any more and must be read from the rows.
-    is_lost: bool,
+    /// Whether the deferred work was lost and must be rebuilt from the rows.
+    needs_rebuild: bool,
 }
 
 impl Pending {
-    /// What an earlier run, or a transaction that was rolled back, left to be done.
+    /// Loads the work left by an earlier run or a rolled-back transaction.
     pub(crate) fn load(conn: &Connection) -> Result<Self, StoreError> {
         let from = conn
             .query_row("SELECT value FROM setting WHERE name = ?1", [UNINDEXED], |row| {
@@ -59,10 +59,10 @@ impl Pending {
             return Ok(Self::default());
         };
         let from = from.parse().map_err(|_| StoreError::Corrupt("index watermark"))?;
-        Ok(Self { unindexed: Some((from, Instant::now())), is_lost: true, ..Self::default() })
+        Ok(Self { unindexed: Some((from, Instant::now())), needs_rebuild: true, ..Self::default() })
     }
 
-    /// A new row, whose values the index will get later.
+    /// Marks a new row for later indexing.
     pub(super) fn defer(db: &mut Db<'_>, id: i64) -> Result<(), StoreError> {
         if db.pending.unindexed.is_none_or(|(from, _)| id < from) {
             db.statements.put_setting.get()?.execute((UNINDEXED, id.to_string()))?;
@@ -72,41 +72,42 @@ impl Pending {
         Ok(())
     }
 
-    /// Whether anything was left for later transactions.
+    /// Whether work is deferred to a later transaction.
     pub(crate) const fn is_behind(&self) -> bool {
         self.unindexed.is_some()
     }
 
-    /// Whether it must not wait longer.
+    /// Whether the deferred work must run now.
     pub(crate) fn is_due(&self) -> bool {
-        self.came.len() >= MAX_AGENTS || self.unindexed.is_some_and(|(_, since)| since.elapsed() >= MAX_AGE)
+        self.arrivals.len() >= MAX_AGENTS
+            || self.unindexed.is_some_and(|(_, since)| since.elapsed() >= MAX_AGE)
     }
 
-    /// Does what is left; the replacements that were found.
+    /// Runs the deferred work and returns the replacements found.
     pub(crate) fn flush(db: &mut Db<'_>) -> Result<Vec<Replaced>, StoreError> {
         let mut pending = std::mem::take(&mut db.pending);
         if let Some((from, _)) = pending.unindexed {
-            if pending.is_lost {
-                pending.find_again(db, from)?;
+            if pending.needs_rebuild {
+                pending.rebuild(db, from)?;
             }
             db.statements.delete_setting.get()?.execute([UNINDEXED])?;
         }
         db.conn.clear_prefetched();
         pending.index.write(&mut db.statements)?;
-        replace::prefetch(db, &pending.came, &pending.went)?;
+        replace::prefetch(db, &pending.arrivals, &pending.departures)?;
         let mut replaced = Vec::new();
-        for came in pending.came {
-            replaced.extend(replace::find_predecessor(db, came)?);
+        for arrival in pending.arrivals {
+            replaced.extend(replace::find_predecessor(db, arrival)?);
         }
-        for id in pending.went {
+        for id in pending.departures {
             replaced.extend(replace::find_successor(db, id)?);
         }
         db.conn.clear_prefetched();
         Ok(replaced)
     }
 
-    /// Reads from the rows what the index may not know. What it knows already changes nothing.
-    fn find_again(&mut self, db: &mut Db<'_>, from: i64) -> Result<(), StoreError> {
+    /// Rebuilds the deferred work from the rows. Adding existing index entries is harmless.
+    fn rebuild(&mut self, db: &mut Db<'_>, from: i64) -> Result<(), StoreError> {
         let mut select = db.conn.prepare_cached(
             "SELECT agent_id, description FROM agent_report
              WHERE agent_id >= ?1 AND description IS NOT NULL ORDER BY agent_id",
@@ -119,7 +120,7 @@ impl Pending {
                 let key = db.caches.key_id(db.conn, key)?;
                 self.index.add(key, &value, id);
             }
-            self.came.push(Came::Row(id));
+            self.arrivals.push(Arrived::Row(id));
         }
         let mut select = db.conn.prepare_cached(
             "SELECT a.id, l.key, l.value FROM agent a JOIN agent_label l ON l.uid = a.uid WHERE a.id >= ?1",
@@ -135,8 +136,9 @@ impl Pending {
         Ok(())
     }
 
-    /// Forgets what was read of a credential: it has just been changed, or can be by another process.
+    /// Drops the cached credential, which was just changed or may be changed by another process.
     pub(crate) fn credential_changed(&mut self) {
-        (self.credential, self.token_labels) = (None, None);
+        self.credential = None;
+        self.token_labels = None;
     }
 }

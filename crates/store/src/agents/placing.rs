@@ -1,9 +1,9 @@
-//! What was decided about each agent's configuration: written behind by the control plane, read by lists and counts.
+//! Each agent's configuration placement: written behind by the control plane, and read by lists and counts.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use model::{AssignmentId, ConfigState, Place, RevisionId, Slot};
+use model::{AssignmentId, ConfigPlacement, ConfigState, RevisionId, Slot};
 use opamp_proto::InstanceUid;
 
 use crate::cluster::Live;
@@ -13,25 +13,22 @@ use crate::store::Store;
 use crate::value::unsigned;
 use crate::writer::Db;
 
-/// How many agents of an assignment are alike.
+/// The number of an assignment's agents with the same state, revision and connection status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AssignmentCount {
-    /// The assignment that decides about them.
     pub assignment: AssignmentId,
-    /// How far they are.
     pub state: ConfigState,
-    /// What they are to run.
+    /// The desired revision.
     pub revision: Option<RevisionId>,
     /// Whether they are connected.
     pub connected: bool,
-    /// How many.
     pub agents: u64,
     /// How many of them last reported that they are unhealthy.
     pub unhealthy: u64,
 }
 
 impl Store {
-    /// How far the agents of all assignments are.
+    /// Returns agent counts for all assignments.
     pub async fn assignment_counts(&self) -> Result<Vec<AssignmentCount>, StoreError> {
         self.read(|reader| {
             let mut statement = reader.conn.prepare_cached(&format!(
@@ -60,16 +57,21 @@ impl Store {
         .await
     }
 
-    /// Notes what was decided about agents. Agents that are not known are passed over.
-    pub async fn place_agents(&self, places: Vec<(InstanceUid, Place)>) -> Result<(), StoreError> {
-        self.place_slots(places.into_iter().map(|(uid, place)| (uid, Slot::Config, place)).collect()).await
+    /// Stores configuration placements. Unknown agents are skipped.
+    pub async fn put_placements(
+        &self,
+        placements: Vec<(InstanceUid, ConfigPlacement)>,
+    ) -> Result<(), StoreError> {
+        self.put_slot_placements(
+            placements.into_iter().map(|(uid, placement)| (uid, Slot::Config, placement)).collect(),
+        )
+        .await
     }
 
-    /// How many agents are in each state; those about which nothing was decided are unmanaged. Replaced agents do
-    /// not count.
+    /// Counts agents by configuration state. Agents without a placement are unmanaged; replaced agents are excluded.
     pub async fn config_counts(&self) -> Result<HashMap<ConfigState, u64>, StoreError> {
         self.read(|reader| {
-            // Counted here: SQLite would sort a row for each agent.
+            // Aggregated here: SQLite would sort one row per agent.
             let mut statement = reader.conn.prepare_cached(reader.conn.dialect(
                 "SELECT coalesce(c.state, 0), 1 FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id
                  WHERE a.replaced_by IS NULL",
@@ -87,24 +89,24 @@ impl Store {
         .await
     }
 
-    /// What was decided about an agent.
-    pub async fn agent_place(&self, uid: InstanceUid) -> Result<Option<Place>, StoreError> {
+    /// Returns an agent's configuration placement.
+    pub async fn agent_placement(&self, uid: InstanceUid) -> Result<Option<ConfigPlacement>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT c.state, c.assignment_id, c.revision_id, c.reason FROM agent a
                  JOIN agent_config c ON c.agent_id = a.id WHERE a.uid = ?1",
             )?;
-            Ok(statement.query_row([uid.as_bytes()], |row| place(row, 0)).optional()?)
+            Ok(statement.query_row([uid.as_bytes()], |row| placement_from_row(row, 0)).optional()?)
         })
         .await
     }
 
-    /// The effective configuration that an agent reported last, encoded as it came.
+    /// Returns an agent's last reported effective configuration, still encoded.
     pub async fn effective_config(&self, uid: InstanceUid) -> Result<Option<Bytes>, StoreError> {
         Ok(self.effective_configs(vec![uid]).await?.remove(&uid))
     }
 
-    /// The same for several agents.
+    /// Returns the encoded effective configurations of several agents.
     pub async fn effective_configs(
         &self,
         uids: Vec<InstanceUid>,
@@ -126,24 +128,24 @@ impl Store {
         .await
     }
 
-    /// What was decided about several agents.
-    pub async fn agent_places(
+    /// Returns the configuration placements of several agents.
+    pub async fn agent_placements(
         &self,
         uids: Vec<InstanceUid>,
-    ) -> Result<HashMap<InstanceUid, Place>, StoreError> {
-        self.slot_places(Slot::Config, uids).await
+    ) -> Result<HashMap<InstanceUid, ConfigPlacement>, StoreError> {
+        self.slot_placements(Slot::Config, uids).await
     }
 
     /// The state of several agents in one slot.
-    pub async fn slot_places(
+    pub async fn slot_placements(
         &self,
         slot: Slot,
         uids: Vec<InstanceUid>,
-    ) -> Result<HashMap<InstanceUid, Place>, StoreError> {
-        self.read(move |reader| places(&reader.conn, slot, &uids)).await
+    ) -> Result<HashMap<InstanceUid, ConfigPlacement>, StoreError> {
+        self.read(move |reader| load_placements(&reader.conn, slot, &uids)).await
     }
 
-    /// What several agents are called; one that is forgotten is missing.
+    /// Returns the names of several agents. Deleted agents are omitted.
     pub async fn agent_names(
         &self,
         uids: Vec<InstanceUid>,
@@ -167,7 +169,7 @@ impl Store {
     }
 }
 
-/// What people call an agent by. Empty: it did not say.
+/// An agent's display name. Fields are empty if not reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentName {
     /// `service.name`.
@@ -176,9 +178,13 @@ pub struct AgentName {
     pub host: String,
 }
 
-/// Writes a place where it differs, and only into the indexes whose columns do: a fleet that gets another revision of its
-/// configuration is in sync before and after, and that is one statement.
-pub(super) fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Result<(), StoreError> {
+/// Writes a placement if it changed, touching only the affected indexes. The common case, a new revision for an agent
+/// that is in sync before and after, takes one statement.
+pub(super) fn put_placement(
+    db: &mut Db<'_>,
+    uid: InstanceUid,
+    new: &ConfigPlacement,
+) -> Result<(), StoreError> {
     let (assignment, revision) = (new.assignment.map(|id| id.0), new.revision.map(|id| id.0));
     let (state, reason) = (new.state.number(), &new.reason);
     if revision.is_some() && !db.conn.is_postgres() {
@@ -188,7 +194,7 @@ pub(super) fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Resul
         }
     }
     let found = db.statements.select_place.get()?.query_row([uid.as_bytes()], |row| {
-        let old = row.get::<_, Option<u8>>(1)?.map(|_| place(row, 1)).transpose()?;
+        let old = row.get::<_, Option<u8>>(1)?.map(|_| placement_from_row(row, 1)).transpose()?;
         Ok((row.get::<_, i64>(0)?, old))
     });
     let Some((id, old)) = found.optional()? else { return Ok(()) };
@@ -210,11 +216,11 @@ pub(super) fn put_place(db: &mut Db<'_>, uid: InstanceUid, new: &Place) -> Resul
     Ok(())
 }
 
-fn places(
+fn load_placements(
     conn: &Connection,
     slot: Slot,
     uids: &[InstanceUid],
-) -> Result<HashMap<InstanceUid, Place>, StoreError> {
+) -> Result<HashMap<InstanceUid, ConfigPlacement>, StoreError> {
     let mut statement = conn.prepare_cached(&format!(
         "SELECT c.state, c.assignment_id, c.revision_id, c.reason FROM agent a
          JOIN {} c ON c.agent_id = a.id WHERE a.uid = ?1",
@@ -223,16 +229,18 @@ fn places(
     statement.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
     let mut found = HashMap::with_capacity(uids.len());
     for uid in uids {
-        if let Some(place) = statement.query_row([uid.as_bytes()], |row| place(row, 0)).optional()? {
-            found.insert(*uid, place);
+        if let Some(placement) =
+            statement.query_row([uid.as_bytes()], |row| placement_from_row(row, 0)).optional()?
+        {
+            found.insert(*uid, placement);
         }
     }
     Ok(found)
 }
 
-/// The place in a row that begins with state, assignment, revision and reason.
-pub(super) fn place(row: &Row<'_>, first: usize) -> sql::Result<Place> {
-    Ok(Place {
+/// Reads a placement from the state, assignment, revision and reason columns, starting at `first`.
+pub(super) fn placement_from_row(row: &Row<'_>, first: usize) -> sql::Result<ConfigPlacement> {
+    Ok(ConfigPlacement {
         state: ConfigState::from_number(row.get(first)?).unwrap_or(ConfigState::Unmanaged),
         assignment: row.get::<_, Option<i64>>(first + 1)?.map(AssignmentId),
         revision: row.get::<_, Option<i64>>(first + 2)?.map(RevisionId),

@@ -1,19 +1,18 @@
-//! Sets of agents, as the index of attributes stores them: for each value, chunks of 4096 row numbers. A value
-//! that a whole fleet shares costs one small row per chunk instead of one row per agent, and a selector is a few
-//! set operations.
+//! Posting lists for the attribute index: sets of agent IDs in chunks of 4096. A value shared by a whole fleet costs
+//! one small row per chunk instead of one per agent, and a selector is a few set operations.
 
 use std::collections::BTreeMap;
 
 use crate::error::StoreError;
 
-/// Row numbers in one chunk.
+/// Agent IDs per chunk.
 const CHUNK: i64 = 4096;
 /// 64-bit words in a chunk's bitmap.
 const WORDS: usize = 64;
-/// The most members that are stored as a list of two bytes each. One more, and the bitmap is not longer.
+/// Maximum size of a chunk stored as a list of two-byte offsets. Above it, the bitmap is no larger.
 const MAX_LIST: usize = 255;
 
-/// Which chunk a row's number is in.
+/// Returns the chunk that contains an ID.
 pub(super) const fn chunk_of(id: i64) -> i64 {
     id.div_euclid(CHUNK)
 }
@@ -27,7 +26,7 @@ impl Chunk {
         Self(Box::new([0; WORDS]))
     }
 
-    /// Reads a chunk: a list of little-endian numbers of two bytes, or when it has the length of one, a bitmap.
+    /// Decodes a chunk: a bitmap if it has a bitmap's length, otherwise a list of little-endian `u16` offsets.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
         let mut chunk = Self::empty();
         if bytes.len() == WORDS * 8 {
@@ -60,17 +59,17 @@ impl Chunk {
     }
 
     pub(super) fn insert(&mut self, id: i64) {
-        let (word, bit) = place(id);
+        let (word, bit) = bit_position(id);
         self.0[word] |= bit;
     }
 
     pub(super) fn remove(&mut self, id: i64) {
-        let (word, bit) = place(id);
+        let (word, bit) = bit_position(id);
         self.0[word] &= !bit;
     }
 
     fn contains(&self, id: i64) -> bool {
-        let (word, bit) = place(id);
+        let (word, bit) = bit_position(id);
         self.0[word] & bit != 0
     }
 
@@ -82,7 +81,7 @@ impl Chunk {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// The members, counted from the chunk's first row number.
+    /// Returns the members as offsets from the chunk's first ID.
     pub(super) fn offsets(&self) -> impl Iterator<Item = i64> {
         (0i64..).zip(self.0.iter()).flat_map(|(index, word)| {
             let mut rest = *word;
@@ -94,7 +93,7 @@ impl Chunk {
         })
     }
 
-    /// The members' row numbers, given the chunk's number.
+    /// Returns the members' IDs, given the chunk's number.
     pub(super) fn members(&self, number: i64) -> impl Iterator<Item = i64> {
         self.offsets().map(move |offset| number * CHUNK + offset)
     }
@@ -104,13 +103,13 @@ impl Chunk {
     }
 }
 
-/// The word and the bit of a row's number within its chunk.
-const fn place(id: i64) -> (usize, u64) {
+/// Returns the word index and bit mask of an ID within its chunk.
+const fn bit_position(id: i64) -> (usize, u64) {
     let offset = id.rem_euclid(CHUNK) as usize;
     (offset / 64, 1 << (offset % 64))
 }
 
-/// Any number of agents.
+/// A set of agent IDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct IdSet(BTreeMap<i64, Chunk>);
 
@@ -129,7 +128,6 @@ impl IdSet {
         self.0.entry(chunk_of(id)).or_insert_with(Chunk::empty).insert(id);
     }
 
-    /// Keeps what is in both.
     pub(super) fn intersect(&mut self, other: &Self) {
         self.0.retain(|number, own| {
             other.0.get(number).is_some_and(|other| {
@@ -139,7 +137,6 @@ impl IdSet {
         });
     }
 
-    /// Takes away what is in the other.
     pub(super) fn subtract(&mut self, other: &Self) {
         for (number, own) in &mut self.0 {
             if let Some(other) = other.0.get(number) {
@@ -148,7 +145,6 @@ impl IdSet {
         }
     }
 
-    /// Adds what is in the other.
     pub(super) fn union(&mut self, other: Self) {
         other.0.into_iter().for_each(|(number, chunk)| self.add(number, chunk));
     }
@@ -184,7 +180,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_chunk_reads_back_whatever_its_size(ids in prop::collection::btree_set(0..CHUNK, 0..600)) {
+        fn chunk_round_trips_at_any_size(ids in prop::collection::btree_set(0..CHUNK, 0..600)) {
             let mut chunk = Chunk::empty();
             ids.iter().for_each(|id| chunk.insert(*id + 3 * CHUNK));
             let bytes = chunk.encode();
@@ -196,7 +192,7 @@ mod tests {
         }
 
         #[test]
-        fn sets_do_what_sets_do(
+        fn set_operations_match_btree_set(
             a in prop::collection::btree_set(0..20_000i64, 0..40),
             b in prop::collection::btree_set(0..20_000i64, 0..40),
         ) {
@@ -218,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_no_chunk() {
+    fn malformed_chunk_is_rejected() {
         assert!(Chunk::decode(&[1]).is_err());
         assert!(Chunk::decode(&[0, 0x10]).is_err());
         assert_eq!(Chunk::decode(&Chunk::encode_one(4097)).unwrap().offsets().collect::<Vec<_>>(), [1]);

@@ -1,4 +1,4 @@
-//! How many agents each assignment matches, and how many of them it loses to a stronger one.
+//! Counts the agents that each assignment matches, and those it loses to a higher-priority one.
 
 use model::{AssignmentId, Selector, Slot};
 use opamp_proto::AgentCapabilities;
@@ -20,25 +20,24 @@ pub struct MatchCounts {
     pub offline: u64,
     /// Do not accept remote configuration.
     pub incapable: u64,
-    /// Belong to a stronger assignment, and are in none of the other counts.
+    /// Claimed by a higher-priority assignment; not included in the other counts.
     pub outranked: u64,
 }
 
-/// What is known of an agent's row number.
+/// The claim state of an agent ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Row {
-    /// No agent that counts: there is none, it was replaced, or it is pinned.
-    Nobody,
-    /// No assignment met so far matches it.
+    /// Not counted: no such agent, or it is replaced or pinned.
+    Excluded,
+    /// Not yet matched by any assignment.
     Free { capable: bool, connected: bool },
-    /// One does.
+    /// Claimed by an assignment.
     Taken,
 }
 
 impl Store {
-    /// Counts the agents that each assignment matches. The assignments come in
-    /// the order of their precedence, the strongest first. Replaced and pinned agents do not count. Takes about a
-    /// millisecond for each hundred thousand agents that are matched.
+    /// Counts the agents that each assignment matches. `assignments` must be sorted by precedence, highest first.
+    /// Replaced and pinned agents are excluded. Takes about a millisecond per 100,000 matched agents.
     pub async fn match_counts(
         &self,
         slot: Slot,
@@ -56,7 +55,7 @@ impl Store {
     }
 }
 
-/// Every row number up to the last agent's.
+/// Returns the initial claim state of every ID up to the highest.
 fn rows(conn: &Connection, slot: Slot) -> Result<Vec<Row>, StoreError> {
     let live = Live::load(conn)?;
     let mut statement = conn.prepare_cached(&format!(
@@ -69,7 +68,7 @@ fn rows(conn: &Connection, slot: Slot) -> Result<Vec<Row>, StoreError> {
     while let Some(row) = found.next()? {
         let at = usize::try_from(row.get::<_, i64>(0)?).unwrap_or(0);
         if rows.len() <= at {
-            rows.resize(at + 1, Row::Nobody);
+            rows.resize(at + 1, Row::Excluded);
         }
         let capable = slot.accepted_by(AgentCapabilities::from_bits(unsigned(row.get(1)?)));
         rows[at] = Row::Free { capable, connected: row.get(2)? };
@@ -77,11 +76,11 @@ fn rows(conn: &Connection, slot: Slot) -> Result<Vec<Row>, StoreError> {
     Ok(rows)
 }
 
-/// Takes the agents that are selected, and counts them.
+/// Claims and counts the selected agents.
 fn claim(selected: &Selected, rows: &mut [Row]) -> MatchCounts {
     let mut count = MatchCounts::default();
     let mut take = |row: &mut Row| match *row {
-        Row::Nobody => {}
+        Row::Excluded => {}
         Row::Free { capable, connected } => {
             match (capable, connected) {
                 (false, _) => count.incapable += 1,
@@ -102,7 +101,7 @@ fn claim(selected: &Selected, rows: &mut [Row]) -> MatchCounts {
         }
         Selected::AllBut(_) => {
             for (id, row) in (0..).zip(rows.iter_mut()) {
-                if *row != Row::Nobody && selected.contains(id) {
+                if *row != Row::Excluded && selected.contains(id) {
                     take(row);
                 }
             }

@@ -1,4 +1,4 @@
-//! Loads in a few round trips to PostgreSQL what a batch of agent writes is going to read row by row.
+//! Prefetches from PostgreSQL, in a few round trips, the rows that a batch of agent writes will read.
 
 use opamp_proto::{InstanceUid, Part};
 

@@ -1,12 +1,12 @@
-//! Who would get a revision if it were assigned, and who would not and why: one pass over all rows, with the sets of
-//! the selectors that matter beside it. The same rules as `model::assignment::desired`, which a test holds together.
+//! Previews which agents an assignment would reach, and why the others would not, in one pass over all rows. It follows
+//! the same rules as `model::assignment::desired`; a test checks that the two agree.
 
 use std::collections::HashSet;
 
-use model::{AssignmentId, Place, RevisionId, Selector, Slot};
+use model::{AssignmentId, ConfigPlacement, RevisionId, Selector, Slot};
 use opamp_proto::{AgentCapabilities, InstanceUid};
 
-use super::placing::place;
+use super::placing::placement_from_row;
 use super::select::Selected;
 use crate::cluster::Live;
 use crate::error::StoreError;
@@ -17,33 +17,32 @@ use crate::value::{self, unsigned};
 /// Whether agent `a` awaits approval, or was rejected or revoked.
 pub(super) const UNAPPROVED: &str = "a.uid IN (SELECT uid FROM agent_trust WHERE approval <> 'approved')";
 
-/// A question for a preview.
+/// Parameters of a preview.
 #[derive(Debug, Clone)]
 pub struct PreviewQuery {
     /// The slot that the assignment would fill.
     pub slot: Slot,
-    /// To whom the assignment would apply.
     pub selector: Selector,
-    /// The assignments that win over it, the strongest first.
+    /// The assignments that take precedence, highest first.
     pub stronger: Vec<(AssignmentId, Selector)>,
     /// Unless empty, only agents that match one of these can take the revision.
     pub platforms: Vec<Selector>,
-    /// What would be assigned; `None`: ask only who it would be.
+    /// The revision to assign; `None` only lists the matching agents.
     pub revision: Option<RevisionId>,
-    /// How many agents to name, at most 500.
+    /// Maximum number of agents to list, at most 500.
     pub limit: u32,
 }
 
-/// What would become of an agent that the selector selects.
+/// The effect of an assignment on one matching agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PreviewOutcome {
-    /// It gets the revision.
-    Gets,
-    /// It gets it when it comes back.
+    /// It would receive the revision.
+    WouldApply,
+    /// It would receive the revision when it reconnects.
     Offline,
-    /// It has it.
-    Has,
-    /// It takes no configurations.
+    /// It already has the revision.
+    AlreadyApplied,
+    /// It cannot accept the revision.
     NotConfigurable,
     /// It is not approved, and counts as not configurable.
     Unapproved,
@@ -53,10 +52,9 @@ pub enum PreviewOutcome {
     Outranked(AssignmentId),
 }
 
-/// An agent of a preview.
+/// An agent listed in a preview.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PreviewAgent {
-    /// Which.
     pub uid: InstanceUid,
     /// `service.name`.
     pub name: String,
@@ -64,37 +62,34 @@ pub struct PreviewAgent {
     pub host: String,
     /// Whether it is connected.
     pub connected: bool,
-    /// What it can do.
     pub capabilities: AgentCapabilities,
-    /// What would become of it.
     pub outcome: PreviewOutcome,
-    /// What was decided about it last.
-    pub now: Option<Place>,
+    /// Its current placement.
+    pub current: Option<ConfigPlacement>,
 }
 
-/// Who would get a revision.
+/// The result of a preview.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Preview {
-    /// How many agents the selector selects.
+    /// Number of matching agents.
     pub matched: u64,
-    /// How many would get it now.
-    pub gets: u64,
-    /// How many would get it when they come back.
+    /// Agents that would receive the revision immediately.
+    pub would_apply: u64,
+    /// Agents that would receive it when they reconnect.
     pub offline: u64,
-    /// How many have it.
-    pub has: u64,
-    /// How many take no configurations.
+    /// Agents that already have it.
+    pub already_applied: u64,
+    /// Agents that cannot accept it.
     pub not_configurable: u64,
-    /// How many are pinned.
+    /// Pinned agents.
     pub overridden: u64,
-    /// How many another assignment wins.
+    /// Agents claimed by another assignment.
     pub outranked: u64,
-    /// Some of them, those first that would change.
+    /// A sample, with agents that would change first.
     pub agents: Vec<PreviewAgent>,
 }
 
 impl Store {
-    /// Who would get a revision.
     pub async fn preview(&self, query: PreviewQuery) -> Result<Preview, StoreError> {
         self.read(move |reader| preview(reader, &query)).await
     }
@@ -116,7 +111,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
     let table = super::slots::table(query.slot);
     let limit = query.limit.clamp(1, 500) as usize;
     let mut found = Preview::default();
-    let mut named: Vec<(PreviewOutcome, i64)> = Vec::new();
+    let mut sample: Vec<(PreviewOutcome, i64)> = Vec::new();
     let mut statement = transaction.prepare_cached(&format!(
         "SELECT a.id, a.owner_epoch, a.disconnected_at, a.capabilities, c.revision_id, {UNAPPROVED}
          FROM agent a LEFT JOIN {table} c ON c.agent_id = a.id WHERE a.replaced_by IS NULL"
@@ -131,7 +126,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
         let is_connected =
             live.contains(unsigned(row.get(1)?)) && row.get_ref(2)? == rusqlite::types::ValueRef::Null;
         let capabilities = AgentCapabilities::from_bits(unsigned(row.get(3)?));
-        let has = row.get::<_, Option<i64>>(4)?.map(RevisionId);
+        let current_revision = row.get::<_, Option<i64>>(4)?.map(RevisionId);
         let outcome = if pinned.contains(&id) {
             PreviewOutcome::Overridden
         } else if let Some((id, _)) = stronger.iter().find(|(_, selected)| selected.contains(id)) {
@@ -140,40 +135,40 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
             PreviewOutcome::Unapproved
         } else if !query.slot.accepted_by(capabilities) || !has_build(id) {
             PreviewOutcome::NotConfigurable
-        } else if has.is_some() && has == query.revision {
-            PreviewOutcome::Has
+        } else if current_revision.is_some() && current_revision == query.revision {
+            PreviewOutcome::AlreadyApplied
         } else if is_connected {
-            PreviewOutcome::Gets
+            PreviewOutcome::WouldApply
         } else {
             PreviewOutcome::Offline
         };
         found.count(outcome);
-        keep(&mut named, (outcome, id), limit);
+        push_sample(&mut sample, (outcome, id), limit);
     }
-    named.sort_unstable();
-    named.truncate(limit);
-    found.agents = named
+    sample.sort_unstable();
+    sample.truncate(limit);
+    found.agents = sample
         .into_iter()
         .map(|(outcome, id)| agent(reader, &live, &table, id, outcome))
         .collect::<Result<_, _>>()?;
     Ok(found)
 }
 
-/// Keeps about the first of them all, without sorting each time.
-fn keep(named: &mut Vec<(PreviewOutcome, i64)>, one: (PreviewOutcome, i64), limit: usize) {
-    named.push(one);
-    if named.len() >= 4 * limit {
-        named.sort_unstable();
-        named.truncate(limit);
+/// Adds an entry to a top-N sample, sorting and truncating only occasionally.
+fn push_sample(sample: &mut Vec<(PreviewOutcome, i64)>, entry: (PreviewOutcome, i64), limit: usize) {
+    sample.push(entry);
+    if sample.len() >= 4 * limit {
+        sample.sort_unstable();
+        sample.truncate(limit);
     }
 }
 
 impl Preview {
     fn count(&mut self, outcome: PreviewOutcome) {
         let count = match outcome {
-            PreviewOutcome::Gets => &mut self.gets,
+            PreviewOutcome::WouldApply => &mut self.would_apply,
             PreviewOutcome::Offline => &mut self.offline,
-            PreviewOutcome::Has => &mut self.has,
+            PreviewOutcome::AlreadyApplied => &mut self.already_applied,
             PreviewOutcome::NotConfigurable | PreviewOutcome::Unapproved => &mut self.not_configurable,
             PreviewOutcome::Overridden => &mut self.overridden,
             PreviewOutcome::Outranked(_) => &mut self.outranked,
@@ -202,12 +197,12 @@ fn agent(
          FROM agent a LEFT JOIN {table} c ON c.agent_id = a.id WHERE a.id = ?1"
     ))?;
     let row = statement.query_row([id], |row| {
-        let now = row.get::<_, Option<u8>>(0)?.map(|_| place(row, 0)).transpose()?;
+        let current = row.get::<_, Option<u8>>(0)?.map(|_| placement_from_row(row, 0)).transpose()?;
         let uid = row.get::<_, Vec<u8>>(4)?;
         let is_connected = live.contains(unsigned(row.get(7)?)) && row.get(8)?;
-        Ok((now, uid, row.get(5)?, row.get(6)?, is_connected, row.get::<_, i64>(9)?))
+        Ok((current, uid, row.get(5)?, row.get(6)?, is_connected, row.get::<_, i64>(9)?))
     })?;
-    let (now, uid, name, host, connected, capabilities) = row;
+    let (current, uid, name, host, connected, capabilities) = row;
     let capabilities = AgentCapabilities::from_bits(unsigned(capabilities));
-    Ok(PreviewAgent { uid: value::uid(&uid)?, name, host, connected, capabilities, outcome, now })
+    Ok(PreviewAgent { uid: value::uid(&uid)?, name, host, connected, capabilities, outcome, current })
 }

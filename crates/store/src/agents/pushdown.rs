@@ -1,9 +1,9 @@
-//! Agent lists on PostgreSQL. SQLite hands every row to `list`; over a network, the database must apply the selector,
-//! search, count and sort by itself.
+//! Agent lists on PostgreSQL. SQLite returns every row to `list`; over a network, the database must filter, search,
+//! count and sort itself.
 
 use rusqlite::types::Value;
 
-use super::cursor::Place;
+use super::cursor::SortValue;
 use super::list::{Condition, owned, sort_expression};
 use super::query::AgentQuery;
 use super::search::Search;
@@ -13,14 +13,14 @@ use crate::error::StoreError;
 use crate::sql::{Connection, params_from_iter};
 use crate::value::unsigned;
 
-/// The number of matching agents, and the first `limit` after the cursor.
+/// Returns the number of matching agents, and the first `limit` after the cursor.
 pub(super) fn page(
     conn: &Connection,
     live: &Live,
     (selected, mut condition): (&Selected, Condition),
     query: &AgentQuery,
     (last_id, limit): (usize, usize),
-) -> Result<(u64, Vec<(Place, i64)>), StoreError> {
+) -> Result<(u64, Vec<(SortValue, i64)>), StoreError> {
     // One pass that keeps its matches is best for few of them. For most of the table, counting and then walking an
     // index is better.
     let mut is_narrow = false;
@@ -50,9 +50,9 @@ pub(super) fn page(
     let after = query.cursor.as_ref().map_or_else(
         || "TRUE".to_owned(),
         |cursor| {
-            let place = match &cursor.place {
-                Place::Text(text) => condition.bind(Value::Text(text.clone())),
-                Place::Number(number) => {
+            let place = match &cursor.position {
+                SortValue::Text(text) => condition.bind(Value::Text(text.clone())),
+                SortValue::Number(number) => {
                     format!("CAST({} AS BIGINT)", condition.bind(Value::Integer(*number)))
                 }
             };
@@ -70,17 +70,17 @@ pub(super) fn page(
     );
     let mut statement = conn.prepare_cached(&sql)?;
     let mut rows = statement.query(params_from_iter(&condition.values))?;
-    let (mut total, mut places) = (0, Vec::new());
+    let (mut total, mut positions) = (0, Vec::new());
     while let Some(row) = rows.next()? {
         total = unsigned(row.get(0)?);
         if let Some(id) = row.get::<_, Option<i64>>(1)? {
-            places.push((owned(row.get_ref(2)?)?, id));
+            positions.push((owned(row.get_ref(2)?)?, id));
         }
     }
-    Ok((total, places))
+    Ok((total, positions))
 }
 
-/// A bit for every id up to the last, in the order of `get_bit`, and the test that a selected agent's bit passes.
+/// Returns a bitmap of all IDs in `get_bit` order, and the SQL comparison that a selected agent's bit passes.
 pub(super) fn bitmap(selected: &Selected, last_id: usize) -> (Value, &'static str) {
     // The planner takes the first test as rarely true and the second as mostly true.
     let (ids, test) = match selected {

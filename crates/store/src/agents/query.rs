@@ -1,4 +1,4 @@
-//! What a list of agents can be asked for. How it becomes SQL: `list`.
+//! Query and result types for agent lists. `list` translates them to SQL.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,14 +9,14 @@ use opamp_proto::InstanceUid;
 use super::cursor::Cursor;
 use super::figures::VersionCount;
 
-/// A question for a page of agents.
+/// A query for a page of agents.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentQuery {
     /// Requirements on their attributes.
     pub selector: Selector,
     /// Only agents in this scope.
     pub scope: Option<Scope>,
-    /// Text that occurs in the name, host, instance id, instance_uid or version, whatever the case.
+    /// Case-insensitive search in the name, host, instance ID, `instance_uid` and version.
     pub text: Option<String>,
     /// Only agents in this state.
     pub state: Option<ConnectionState>,
@@ -26,24 +26,23 @@ pub struct AgentQuery {
     pub slot: Slot,
     /// Only agents whose configuration is in this state.
     pub config_state: Option<ConfigState>,
-    /// Only agents that are to run a revision of the configuration of this name.
+    /// Only agents whose desired revision belongs to the configuration with this name.
     pub config: Option<String>,
-    /// Only agents about which this assignment decides.
+    /// Only agents for which this assignment wins.
     pub assignment: Option<AssignmentId>,
-    /// Only agents whose turn in a rollout has not come.
+    /// Only agents that a rollout has not reached yet.
     pub waiting: bool,
-    /// Also agents that others have replaced.
+    /// Include replaced agents.
     pub include_replaced: bool,
-    /// The order.
     pub sort: AgentSort,
-    /// Where the page begins; `None`: at the start.
+    /// `None` for the first page.
     pub cursor: Option<Cursor>,
-    /// The most agents on the page, 1 to [`AgentQuery::MAX_LIMIT`]; other numbers are moved into that range.
+    /// Page size, clamped to between 1 and `AgentQuery::MAX_LIMIT`.
     pub limit: u32,
 }
 
 impl AgentQuery {
-    /// The longest page.
+    /// Maximum page size.
     pub const MAX_LIMIT: u32 = 500;
 }
 
@@ -69,21 +68,18 @@ impl Default for AgentQuery {
     }
 }
 
-/// A health to look for.
+/// Filter on reported health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum HealthFilter {
-    /// Reports that it is healthy.
     Healthy,
-    /// Reports that it is not.
     Unhealthy,
     /// Reports no health.
     Unknown,
 }
 
-/// An order of agents. Agents that are equal in it are ordered by the age of their rows.
+/// Sort order of agents. Ties are broken by row ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct AgentSort {
-    /// By what.
     pub key: SortKey,
     /// Greatest, or latest, first.
     pub descending: bool,
@@ -94,7 +90,7 @@ pub struct AgentSort {
 pub enum SortKey {
     /// `service.name`.
     Name,
-    /// When it was heard last, as far as that is written.
+    /// Last persisted contact time.
     LastSeen,
     /// Connected, silent, disconnected.
     State,
@@ -108,7 +104,7 @@ impl SortKey {
     /// Every key.
     pub const ALL: [Self; 5] = [Self::Name, Self::LastSeen, Self::State, Self::Health, Self::ConnectedSince];
 
-    /// The word in the API: `name`, `last_seen`, `state`, `health` or `connected_since`.
+    /// Returns the API name: `name`, `last_seen`, `state`, `health` or `connected_since`.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Name => "name",
@@ -121,7 +117,7 @@ impl SortKey {
 }
 
 impl AgentSort {
-    /// Reads `name` or `-name`, as the API's `sort` parameter has it.
+    /// Parses the API's `sort` parameter: `name` or `-name`.
     pub fn parse(text: &str) -> Option<Self> {
         let (word, descending) = text.strip_prefix('-').map_or((text, false), |word| (word, true));
         let key = SortKey::ALL.into_iter().find(|key| key.as_str() == word)?;
@@ -136,32 +132,31 @@ pub struct AgentPage {
     pub items: Vec<AgentSummary>,
     /// Where the next page begins; `None` on the last one.
     pub next: Option<Cursor>,
-    /// How many agents the question has on all pages.
+    /// Number of matching agents across all pages.
     pub total: u64,
 }
 
-/// How many agents there are.
+/// Agent counts by connection state and health.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct AgentCounts {
-    /// Connected.
     pub connected: u64,
     /// Connected, but overdue.
     pub silent: u64,
     /// Disconnected and not replaced.
     pub disconnected: u64,
-    /// Of the connected and silent: those that report that they are not healthy.
+    /// Connected or silent agents that report being unhealthy.
     pub unhealthy: u64,
-    /// Of the connected and silent: those that report that they are healthy.
+    /// Connected or silent agents that report being healthy.
     pub healthy: u64,
-    /// All three states together.
+    /// Sum of connected, silent and disconnected.
     pub total: u64,
-    /// Not in any of the numbers above: replaced by others.
+    /// Replaced agents, which are in no other count.
     pub replaced: u64,
 }
 
-/// What an overview shows. Replaced agents are left out.
+/// Fleet statistics for the overview. Replaced agents are excluded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct FleetStats {
     /// By connection state and health.
     pub agents: AgentCounts,
     /// By the state of their configuration.

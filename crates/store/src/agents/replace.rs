@@ -1,9 +1,9 @@
-//! Finds which old agent a new one came in place of. The rule is the model's; here are the candidates: agents
-//! that share the instance id or the host, found in the index of attributes.
+//! Finds the old agent that a new one replaces. The rule is in `model::replacement`; this module finds candidates in
+//! the attribute index, by instance ID or host.
 
 use std::borrow::Cow;
 
-use model::replacement::{Arrival, Departure};
+use model::replacement::{DisconnectedAgent, NewAgent};
 use model::{Identity, UnixMillis};
 use opamp_proto::InstanceUid;
 
@@ -18,20 +18,20 @@ use crate::trust::is_unapproved;
 use crate::value::{self, unsigned};
 use crate::writer::Db;
 
-/// Candidates that are looked at for each shared attribute, the newest first. A fleet whose hosts are all called
-/// `localhost` must not make every join read the whole fleet.
+/// Maximum number of candidates per shared attribute, newest first. Otherwise a fleet whose hosts are all named
+/// `localhost` would be read in full on every enrolment.
 const MAX_CANDIDATES: usize = 32;
 
-/// An agent whose description came for the first time.
+/// An agent that reported its first description.
 #[derive(Clone)]
-pub(super) enum Came {
-    /// Its row was made in this batch.
+pub(super) enum Arrived {
+    /// Its row was created in this batch.
     New { id: i64, uid: InstanceUid, first_seen: UnixMillis, identity: Identity },
-    /// Its row was there already.
+    /// Its row already existed.
     Row(i64),
 }
 
-/// An agent as the rule sees it.
+/// An agent's inputs to the replacement rule.
 struct Candidate {
     id: i64,
     uid: InstanceUid,
@@ -44,19 +44,19 @@ struct Candidate {
 }
 
 impl Candidate {
-    fn arrival(&self) -> Arrival<'_> {
-        Arrival { identity: &self.identity, first_seen: self.first_seen }
+    fn arrival(&self) -> NewAgent<'_> {
+        NewAgent { identity: &self.identity, first_seen: self.first_seen }
     }
 
-    fn departure(&self) -> Departure<'_> {
-        Departure { identity: &self.identity, last_seen: self.last_seen }
+    fn departure(&self) -> DisconnectedAgent<'_> {
+        DisconnectedAgent { identity: &self.identity, last_seen: self.last_seen }
     }
 }
 
-fn arrived(db: &mut Db<'_>, came: Came) -> Result<Option<Candidate>, StoreError> {
-    Ok(match came {
-        Came::Row(id) => candidate(db, id)?.filter(|new| !new.replaces),
-        Came::New { id, uid, first_seen, identity } => Some(Candidate {
+fn load_arrival(db: &mut Db<'_>, arrived: Arrived) -> Result<Option<Candidate>, StoreError> {
+    Ok(match arrived {
+        Arrived::Row(id) => candidate(db, id)?.filter(|new| !new.replaces),
+        Arrived::New { id, uid, first_seen, identity } => Some(Candidate {
             id,
             uid,
             first_seen,
@@ -69,42 +69,44 @@ fn arrived(db: &mut Db<'_>, came: Came) -> Result<Option<Candidate>, StoreError>
     })
 }
 
-/// Loads from PostgreSQL what the searches for these agents are going to read.
-pub(super) fn prefetch(db: &mut Db<'_>, came: &[Came], went: &[i64]) -> Result<(), StoreError> {
+/// Prefetches from PostgreSQL what the searches for these agents will read.
+pub(super) fn prefetch(db: &mut Db<'_>, new_agents: &[Arrived], departed: &[i64]) -> Result<(), StoreError> {
     if !db.conn.is_postgres() {
         return Ok(());
     }
-    let rows = came.iter().filter_map(|came| if let Came::Row(id) = came { Some(id) } else { None });
-    db.statements.select_identity.get()?.prefetch(rows.chain(went).map(|id| [id]))?;
-    let arrivals = came.iter().map(|came| arrived(db, came.clone())).collect::<Result<Vec<_>, _>>()?;
-    let departures = went.iter().map(|id| candidate(db, *id)).collect::<Result<Vec<_>, _>>()?;
+    let rows =
+        new_agents.iter().filter_map(|arrived| if let Arrived::Row(id) = arrived { Some(id) } else { None });
+    db.statements.select_identity.get()?.prefetch(rows.chain(departed).map(|id| [id]))?;
+    let arrivals =
+        new_agents.iter().map(|arrival| load_arrival(db, arrival.clone())).collect::<Result<Vec<_>, _>>()?;
+    let departures = departed.iter().map(|id| candidate(db, *id)).collect::<Result<Vec<_>, _>>()?;
     let mut others = Vec::new();
     for (agents, older) in [(arrivals, true), (departures, false)] {
         let mut keys = Vec::new();
         for agent in agents.iter().flatten() {
-            for (key, value) in identifying(agent) {
+            for (key, value) in identity_entries(agent) {
                 keys.push((db.caches.key_id(db.conn, key)?, value, chunk_of(agent.id)));
             }
         }
         postings(db, older).get()?.prefetch(keys)?;
         for agent in agents.iter().flatten() {
-            others.extend(sharing(db, agent, older)?);
+            others.extend(candidate_ids(db, agent, older)?);
         }
     }
     Ok(db.statements.select_identity.get()?.prefetch(others.into_iter().map(|id| [id]))?)
 }
 
 /// Looks for the agent that a new one replaces.
-pub(super) fn find_predecessor(db: &mut Db<'_>, came: Came) -> Result<Option<Replaced>, StoreError> {
-    let Some(new) = arrived(db, came)? else { return Ok(None) };
+pub(super) fn find_predecessor(db: &mut Db<'_>, arrival: Arrived) -> Result<Option<Replaced>, StoreError> {
+    let Some(new) = load_arrival(db, arrival)? else { return Ok(None) };
     let mut best: Option<(model::replacement::Replacement, Candidate)> = None;
-    for other in sharing(db, &new, true)? {
+    for other in candidate_ids(db, &new, true)? {
         let Some(old) = candidate(db, other)?.filter(|old| old.disconnected && !old.replaced) else {
             continue;
         };
-        let Some(why) = new.arrival().replaces(&old.departure()) else { continue };
-        if best.as_ref().is_none_or(|(known, last)| (*known, last.last_seen) > (why, old.last_seen)) {
-            best = Some((why, old));
+        let Some(rule) = new.arrival().replaces(&old.departure()) else { continue };
+        if best.as_ref().is_none_or(|(known, last)| (*known, last.last_seen) > (rule, old.last_seen)) {
+            best = Some((rule, old));
         }
     }
     if best.is_some() && is_unapproved(db.conn, new.uid)? {
@@ -113,13 +115,13 @@ pub(super) fn find_predecessor(db: &mut Db<'_>, came: Came) -> Result<Option<Rep
     best.map(|(_, old)| link(db, &old, &new)).transpose()
 }
 
-/// Looks for the agent that came in place of one that has just gone: a program that starts anew is often here
-/// before its old connection is known to be dead.
+/// Looks for the replacement of an agent that just disconnected. A restarted agent often connects before its old
+/// connection is known to be dead.
 pub(super) fn find_successor(db: &mut Db<'_>, id: i64) -> Result<Option<Replaced>, StoreError> {
     let Some(old) = candidate(db, id)?.filter(|old| old.disconnected && !old.replaced) else {
         return Ok(None);
     };
-    for other in sharing(db, &old, false)? {
+    for other in candidate_ids(db, &old, false)? {
         let Some(new) = candidate(db, other)?.filter(|new| !new.disconnected && !new.replaces) else {
             continue;
         };
@@ -130,7 +132,7 @@ pub(super) fn find_successor(db: &mut Db<'_>, id: i64) -> Result<Option<Replaced
     Ok(None)
 }
 
-/// A replaced agent that comes back was not replaced.
+/// Clears the replacement link when a replaced agent reconnects.
 pub(super) fn undo(
     db: &mut Db<'_>,
     uid: InstanceUid,
@@ -150,8 +152,8 @@ fn link(db: &mut Db<'_>, old: &Candidate, new: &Candidate) -> Result<Replaced, S
     Ok(Replaced { old: old.uid, new: new.uid })
 }
 
-/// The instance id and the host, as the index has them.
-fn identifying(agent: &Candidate) -> impl Iterator<Item = (&'static str, Cow<'_, str>)> {
+/// Returns the instance ID and host as index entries.
+fn identity_entries(agent: &Candidate) -> impl Iterator<Item = (&'static str, Cow<'_, str>)> {
     let Identity { instance_id, host_id, host, .. } = &agent.identity;
     let by_host = if host_id.is_empty() { ("host.name", host) } else { ("host.id", host_id) };
     let present =
@@ -164,9 +166,9 @@ fn postings<'d, 'c>(db: &'d mut Db<'c>, older: bool) -> &'d mut Lazy<'c> {
 }
 
 /// Agents with the same instance id or host, older or newer than this one.
-fn sharing(db: &mut Db<'_>, agent: &Candidate, older: bool) -> Result<Vec<i64>, StoreError> {
+fn candidate_ids(db: &mut Db<'_>, agent: &Candidate, older: bool) -> Result<Vec<i64>, StoreError> {
     let mut found = Vec::new();
-    for (key, value) in identifying(agent) {
+    for (key, value) in identity_entries(agent) {
         let key = db.caches.key_id(db.conn, key)?;
         let mut rows = postings(db, older).get()?.query((key, value, chunk_of(agent.id)))?;
         let mut set = IdSet::default();

@@ -1,4 +1,4 @@
-//! The encoded parts of an agent's report: small ones in its `agent_report` row, bulky ones in `blob`.
+//! The encoded parts of an agent's report: small ones in its `agent_report` row, large ones in `blob`.
 
 use bytes::Bytes;
 use model::AgentParts;
@@ -15,7 +15,7 @@ use crate::sql::{OptionalExtension, params};
 use crate::value::signed;
 use crate::writer::Db;
 
-/// Parts that can be long and that many agents can have alike.
+/// Whether a part is stored as a blob, because it can be large and shared by many agents.
 pub(super) const fn is_bulky(part: Part) -> bool {
     match part {
         Part::EffectiveConfig | Part::PackageStatuses | Part::AvailableComponents => true,
@@ -27,7 +27,7 @@ pub(super) const fn is_bulky(part: Part) -> bool {
     }
 }
 
-/// A part as its column holds it.
+/// A part's column value.
 enum Column<'a> {
     Null,
     Content(&'a [u8]),
@@ -44,7 +44,7 @@ impl ToSql for Column<'_> {
     }
 }
 
-/// The parts of a new agent.
+/// Inserts the parts of a new agent.
 pub(super) fn insert(db: &mut Db<'_>, id: i64, parts: &AgentParts) -> Result<(), StoreError> {
     let mut columns = [const { Column::Null }; 8];
     for (part, bytes) in parts.iter() {
@@ -56,7 +56,7 @@ pub(super) fn insert(db: &mut Db<'_>, id: i64, parts: &AgentParts) -> Result<(),
 }
 
 fn column<'a>(db: &mut Db<'_>, part: Part, bytes: &'a Bytes) -> Result<Column<'a>, StoreError> {
-    if part == Part::RemoteConfigStatus && is_in_row(bytes) {
+    if part == Part::RemoteConfigStatus && fits_in_row(bytes) {
         return Ok(Column::Null);
     }
     if !is_bulky(part) {
@@ -65,8 +65,8 @@ fn column<'a>(db: &mut Db<'_>, part: Part, bytes: &'a Bytes) -> Result<Column<'a
     db.caches.blob_id(db.conn, sha256(bytes), bytes).map(Column::Blob)
 }
 
-/// Writes a part in place of the stored one, when it differs; whether it did. Descriptions have their own way,
-/// since the index follows them: [`other_description`].
+/// Writes a part if it differs from the stored one, and returns whether it did. Descriptions go through
+/// `compare_description` first, because the index depends on them.
 pub(super) fn update(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Result<bool, StoreError> {
     if is_bulky(part) {
         return update_bulky(db, id, part, new);
@@ -74,17 +74,17 @@ pub(super) fn update(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Resul
     if db.conn.is_postgres() {
         return update_prefetched(db, id, part, new);
     }
-    if part == Part::RemoteConfigStatus && is_in_row(new) {
+    if part == Part::RemoteConfigStatus && fits_in_row(new) {
         return Ok(db.statements.forget_status.get()?.execute([id])? > 0);
     }
     let column = &new[..];
-    // The statement compares by itself: one look at the row instead of two.
+    // The statement does the comparison, which saves one row lookup.
     Ok(db.statements.update_part[part as usize].get()?.execute(params![id, column])? > 0)
 }
 
 /// Compares here instead of in the statement, whose result would cost a round trip.
 fn update_prefetched(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Result<bool, StoreError> {
-    let new = Some(&new[..]).filter(|new| part != Part::RemoteConfigStatus || !is_in_row(new));
+    let new = Some(&new[..]).filter(|new| part != Part::RemoteConfigStatus || !fits_in_row(new));
     let select = db.statements.select_part[part as usize].get()?;
     let differs = select.query_row([id], |row| Ok(row.get_ref(0)?.as_blob_or_null()? != new)).optional()?;
     if differs == Some(true) {
@@ -93,11 +93,11 @@ fn update_prefetched(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Resul
     Ok(differs == Some(true))
 }
 
-/// Writes a status of a remote configuration that comes alone, in the one row that says it: the answer of a fleet to another
-/// revision. Whether it did: else there is more to be written, or nothing, or the row is another session's.
+/// Fast path for a write with only a remote configuration status, the typical response to a new revision: updates just
+/// the agent row. Returns false if there is more to write, nothing changed, or another session owns the row.
 pub(super) fn put_only_status(db: &mut Db<'_>, write: &AgentWrite) -> Result<bool, StoreError> {
     let Some(bytes) = write.only_status() else { return Ok(false) };
-    if !is_in_row(bytes) {
+    if !fits_in_row(bytes) {
         return Ok(false);
     }
     let Some(columns) = RemoteConfigColumns::of(bytes) else { return Ok(false) };
@@ -117,14 +117,14 @@ pub(super) fn put_only_status(db: &mut Db<'_>, write: &AgentWrite) -> Result<boo
     Ok(true)
 }
 
-/// Whether the agent's own row says all that a status of a remote configuration says, so that writing it once suffices:
-/// [`remote_config_status`] makes the same bytes of it again.
-fn is_in_row(status: &[u8]) -> bool {
+/// Whether the agent row holds the whole status, so that `remote_config_status` can reproduce its bytes and it need not
+/// be stored twice.
+fn fits_in_row(status: &[u8]) -> bool {
     let Ok(wire) = wire::RemoteConfigStatus::decode(status) else { return false };
     wire.error_message.len() <= MAX_ERROR && wire.encode_to_vec() == status
 }
 
-/// The status that a row's columns stand for.
+/// Re-encodes a status from the row's columns.
 pub(super) fn remote_config_status(status: i32, hash: Vec<u8>, error: String) -> Bytes {
     let last_remote_config_hash = hash.into();
     wire::RemoteConfigStatus { last_remote_config_hash, status, error_message: error }.encode_to_vec().into()
@@ -149,24 +149,27 @@ fn update_bulky(db: &mut Db<'_>, id: i64, part: Part, new: &Bytes) -> Result<boo
     Ok(true)
 }
 
-/// What the stored description is, when it is another than this one.
-pub(super) enum Described {
-    /// The same.
+/// The result of comparing a description with the stored one.
+pub(super) enum DescriptionDiff {
     Same,
-    /// Another, or none.
-    Otherwise(Option<Vec<u8>>),
+    /// Holds the stored description, if any.
+    Changed(Option<Vec<u8>>),
 }
 
 /// Compares a description with the stored one.
-pub(super) fn other_description(db: &mut Db<'_>, id: i64, new: &Bytes) -> Result<Described, StoreError> {
+pub(super) fn compare_description(
+    db: &mut Db<'_>,
+    id: i64,
+    new: &Bytes,
+) -> Result<DescriptionDiff, StoreError> {
     let select = db.statements.select_part[Part::Description as usize].get()?;
-    let described = select.query_row([id], |row| {
+    let diff = select.query_row([id], |row| {
         Ok(match row.get_ref(0)?.as_blob_or_null()? {
-            Some(old) if old == &new[..] => Described::Same,
-            old => Described::Otherwise(old.map(<[u8]>::to_vec)),
+            Some(old) if old == &new[..] => DescriptionDiff::Same,
+            old => DescriptionDiff::Changed(old.map(<[u8]>::to_vec)),
         })
     });
-    Ok(described.optional()?.unwrap_or(Described::Otherwise(None)))
+    Ok(diff.optional()?.unwrap_or(DescriptionDiff::Changed(None)))
 }
 
 #[cfg(test)]
@@ -174,11 +177,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_that_the_row_says_is_made_again_byte_for_byte() {
+    fn status_that_fits_the_row_is_reproduced_exactly() {
         for (status, hash, error) in [(0, &b""[..], ""), (1, b"h", ""), (3, b"\0\xff", "no"), (77, b"h", "x")]
         {
             let bytes = remote_config_status(status, hash.to_vec(), error.to_owned());
-            assert!(is_in_row(&bytes));
+            assert!(fits_in_row(&bytes));
             let wire = wire::RemoteConfigStatus::decode(bytes).unwrap();
             assert_eq!((wire.status, &wire.last_remote_config_hash[..]), (status, hash));
             assert_eq!(wire.error_message, error);
@@ -186,12 +189,12 @@ mod tests {
     }
 
     #[test]
-    fn a_status_that_says_more_than_the_row_is_kept_as_it_came() {
+    fn status_that_does_not_fit_the_row_is_stored_verbatim() {
         let long = remote_config_status(3, Vec::new(), "x".repeat(MAX_ERROR + 1));
         let unknown_field = [&remote_config_status(1, vec![1], String::new())[..], &[0x78, 1]].concat();
-        let other_order = [0x10, 1, 0x0a, 1, 7];
-        for bytes in [&long[..], &unknown_field, &other_order, &[0xff]] {
-            assert!(!is_in_row(bytes), "{bytes:?}");
+        let reordered = [0x10, 1, 0x0a, 1, 7];
+        for bytes in [&long[..], &unknown_field, &reordered, &[0xff]] {
+            assert!(!fits_in_row(bytes), "{bytes:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A row of `agent` on its way to the model, and reading one agent whole.
+//! Converts `agent` rows to model types, and loads an agent's details.
 
 use model::agent::CredentialRef;
 use model::{
@@ -16,25 +16,24 @@ use crate::sql::{OptionalExtension, Row};
 use crate::store::Store;
 use crate::value::{self, unsigned};
 
-/// Which credential an agent is bound to.
+/// The credential that an agent is bound to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AgentBinding {
-    /// The credential.
     pub credential: CredentialId,
     /// Whether it was revoked.
     pub revoked: bool,
 }
 
-/// What a summary needs. `s` is the server start that owns the row.
+/// The columns of a summary. `s` is the server run that owns the row.
 pub(super) const COLUMNS: &str = "a.uid, a.owner_epoch, a.connected_since, a.silent_since, a.disconnected_at,
     s.alive_at, a.last_seen, a.transport, a.peer_address, a.capabilities, a.healthy, a.health_status,
     a.remote_config_status, a.remote_config_hash, a.remote_config_error, a.name, a.namespace, a.version,
     a.instance_id, a.host, a.host_id, a.os, a.replaced_by, a.replaces";
 
-/// How many columns [`COLUMNS`] names.
+/// Number of columns in `COLUMNS`.
 pub(super) const COLUMN_COUNT: usize = 24;
 
-/// Where [`COLUMNS`] come from.
+/// The `FROM` clause for `COLUMNS`.
 pub(super) const FROM: &str = "agent a LEFT JOIN server_start s ON s.epoch = a.owner_epoch";
 
 /// The summary of a row that begins with [`COLUMNS`], without its labels.
@@ -73,7 +72,7 @@ pub(super) fn summary(row: &Row<'_>, live: &Live) -> Result<AgentSummary, StoreE
     })
 }
 
-/// When the session ended: by the row's own mark, or with the server start that owned it.
+/// Returns when the session ended: the row's disconnect time, or the end of the server run that owned it.
 fn end_of_session(row: &Row<'_>, live: &Live) -> Result<Option<UnixMillis>, StoreError> {
     if let Some(at) = value::optional_millis(row, 4)? {
         return Ok(Some(at));
@@ -107,12 +106,12 @@ fn transport(number: i64) -> Result<Transport, StoreError> {
 }
 
 impl Store {
-    /// Everything that is stored of an agent.
+    /// Returns an agent's details.
     pub async fn get_agent(&self, uid: InstanceUid) -> Result<Option<AgentDetail>, StoreError> {
         self.read(move |reader| detail(reader, uid)).await
     }
 
-    /// Which credential an agent is bound to; `None` when it is not known.
+    /// Returns the credential that an agent is bound to; `None` for an unknown agent.
     pub async fn agent_binding(&self, uid: InstanceUid) -> Result<Option<AgentBinding>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
@@ -142,7 +141,7 @@ fn detail(reader: &Reader, uid: InstanceUid) -> Result<Option<AgentDetail>, Stor
     let live = Live::load(&reader.conn)?;
     let found = statement.query_row([uid.as_bytes()], |row| Ok(detail_of(row, &live))).optional()?;
     let Some(mut found) = found.transpose()? else { return Ok(None) };
-    found.summary.labels = labels::of(&reader.conn, uid)?;
+    found.summary.labels = labels::load(&reader.conn, uid)?;
     if let Some(report) = found.parts.get(Part::AvailableComponents).cloned() {
         found.parts.set(Part::AvailableComponents, Some(super::components::resolve(&reader.conn, report)?));
     }

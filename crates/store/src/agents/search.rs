@@ -1,5 +1,5 @@
-//! Looks for a text in an agent's names. Done on the rows that are read anyway: SQL's LIKE on every column took
-//! three times as long as the rest of a list. PostgreSQL gets the same test as a condition.
+//! Free-text search in agents' names. It runs on rows that are read anyway, because `LIKE` on every column takes three
+//! times as long as the rest of a list. PostgreSQL gets the same test as a condition.
 
 use rusqlite::types::{Value, ValueRef};
 
@@ -8,23 +8,23 @@ use super::query::AgentQuery;
 use crate::error::StoreError;
 use crate::sql::Row;
 
-/// The longest text that is looked for, in characters.
+/// Maximum search text length, in characters.
 const MAX_TEXT: usize = 256;
 
-/// What is searched, behind the other columns of a question.
+/// The searched columns, appended to the query's other columns.
 pub(super) const COLUMNS: &str = ", a.uid, a.name, a.host, a.instance_id, a.version";
-/// How many of them are texts.
-const TEXTS: usize = 4;
+/// Number of text columns among them.
+const TEXT_COLUMNS: usize = 4;
 
-/// A text to look for, whatever the case of its letters in ASCII.
+/// An ASCII case-insensitive substring search.
 pub(super) struct Search {
     text: Vec<u8>,
-    /// The text as digits of an instance_uid, without its hyphens; `None` when it can be none.
+    /// The text without hyphens, if it could be part of an `instance_uid`.
     digits: Option<Vec<u8>>,
 }
 
 impl Search {
-    /// The text that a question has, if it has one.
+    /// Returns the query's search, if it has one.
     pub(super) fn of(query: &AgentQuery) -> Option<Self> {
         let text: String = query.text.as_deref()?.trim().chars().take(MAX_TEXT).collect();
         let text = text.to_ascii_lowercase().into_bytes();
@@ -33,7 +33,7 @@ impl Search {
         (!text.is_empty()).then_some(Self { text, digits: is_uid.then_some(digits) })
     }
 
-    /// The test of [`Search::finds`] in PostgreSQL's dialect.
+    /// Adds the equivalent of `Search::matches` as a PostgreSQL condition.
     pub(super) fn restrict(&self, condition: &mut Condition) {
         let mut bind = |text: &[u8]| condition.bind(Value::Text(String::from_utf8_lossy(text).into_owned()));
         let text = bind(&self.text);
@@ -45,9 +45,9 @@ impl Search {
         condition.and(&format!("({})", tests.join(" OR ")));
     }
 
-    /// Whether a row has the text; its [`COLUMNS`] begin at `first`.
-    pub(super) fn finds(&self, row: &Row<'_>, first: usize) -> Result<bool, StoreError> {
-        for column in first + 1..=first + TEXTS {
+    /// Whether a row matches. Its `COLUMNS` start at `first`.
+    pub(super) fn matches(&self, row: &Row<'_>, first: usize) -> Result<bool, StoreError> {
+        for column in first + 1..=first + TEXT_COLUMNS {
             if let ValueRef::Text(text) = row.get_ref(column)?
                 && contains(text, &self.text)
             {
@@ -62,7 +62,7 @@ impl Search {
     }
 }
 
-/// Whether a text has another one in it, which is in lower case.
+/// Case-insensitive substring test; `lower` must be lowercase.
 fn contains(text: &[u8], lower: &[u8]) -> bool {
     let Some((first, rest)) = lower.split_first() else { return true };
     let Some(last_start) = text.len().checked_sub(lower.len()) else { return false };
@@ -76,7 +76,7 @@ mod tests {
     use super::contains;
 
     #[test]
-    fn a_text_is_found_at_its_beginning_middle_and_end_and_nowhere_else() {
+    fn contains_matches_substrings_case_insensitively() {
         for (text, part, found) in [
             ("Host-7", "host-7", true),
             ("Host-7", "st-", true),

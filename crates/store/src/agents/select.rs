@@ -1,8 +1,8 @@
-//! Evaluates a selector on the index of attributes.
+//! Evaluates a selector on the attribute index.
 
 use std::borrow::Cow;
 
-use model::selector::{LABEL_PREFIX, Requirement, Test};
+use model::selector::{LABEL_PREFIX, Predicate, Requirement};
 use model::{Scope, Selector};
 
 use super::attributes::index_value;
@@ -10,17 +10,15 @@ use super::posting::{Chunk, IdSet};
 use crate::error::StoreError;
 use crate::sql::{Connection, OptionalExtension, Rows};
 
-/// The agents that a selector selects.
+/// The set of agents that match a selector.
 pub(super) enum Selected {
-    /// These.
     Only(IdSet),
-    /// All but these.
     AllBut(IdSet),
 }
 
 impl Selected {
     pub(super) fn of(conn: &Connection, selector: &Selector) -> Result<Self, StoreError> {
-        Self::meeting(conn, selector.requirements())
+        Self::matching(conn, selector.requirements())
     }
 
     /// The agents of a selector that are in a scope.
@@ -33,7 +31,7 @@ impl Selected {
         let Some(scope) = scope else { return Ok(selected) };
         let mut allowed = IdSet::default();
         for set in &scope.agents {
-            match Self::meeting(conn, &set.requirements().collect::<Vec<_>>())? {
+            match Self::matching(conn, &set.requirements().collect::<Vec<_>>())? {
                 Self::Only(ids) => allowed.union(ids),
                 // The set without labels.
                 Self::AllBut(_) => return Ok(selected),
@@ -43,7 +41,7 @@ impl Selected {
         Ok(selected)
     }
 
-    fn meeting(conn: &Connection, requirements: &[Requirement]) -> Result<Self, StoreError> {
+    fn matching(conn: &Connection, requirements: &[Requirement]) -> Result<Self, StoreError> {
         let mut selected = Self::AllBut(IdSet::default());
         for requirement in requirements {
             let (is_wanted, found) = agents_with(conn, requirement)?;
@@ -73,15 +71,15 @@ impl Selected {
     }
 }
 
-/// The agents that have a requirement's key, or one of its values; and whether it wants or refuses them.
+/// Returns whether a requirement includes or excludes, and the agents that have its key or one of its values.
 fn agents_with(conn: &Connection, requirement: &Requirement) -> Result<(bool, IdSet), StoreError> {
-    let (is_wanted, values) = match requirement.test() {
-        Test::Is(value) => (true, std::slice::from_ref(value)),
-        Test::IsNot(value) => (false, std::slice::from_ref(value)),
-        Test::In(values) => (true, &values[..]),
-        Test::NotIn(values) => (false, &values[..]),
-        Test::Exists => (true, &[][..]),
-        Test::Missing => (false, &[][..]),
+    let (is_wanted, values) = match requirement.predicate() {
+        Predicate::Is(value) => (true, std::slice::from_ref(value)),
+        Predicate::IsNot(value) => (false, std::slice::from_ref(value)),
+        Predicate::In(values) => (true, &values[..]),
+        Predicate::NotIn(values) => (false, &values[..]),
+        Predicate::Exists => (true, &[][..]),
+        Predicate::Missing => (false, &[][..]),
     };
     let mut found = IdSet::default();
     let mut select_key = conn.prepare_cached("SELECT id FROM attribute_key WHERE name = ?1")?;

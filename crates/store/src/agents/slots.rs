@@ -1,9 +1,9 @@
-//! The rollout state of agents by slot. Configurations have their own table, which agent lists join; see `placing`.
+//! Agents' rollout state by slot. Configurations have their own table, which agent lists join; see `placements`.
 
-use model::{Place, Slot};
+use model::{ConfigPlacement, Slot};
 use opamp_proto::InstanceUid;
 
-use super::placing::place;
+use super::placing::placement_from_row;
 use crate::error::StoreError;
 use crate::store::Store;
 use crate::writer::Durability;
@@ -17,16 +17,19 @@ pub(super) fn table(slot: Slot) -> String {
 }
 
 impl Store {
-    /// Records the state of agents in any slots. Unknown agents and assignments are skipped. Written behind.
-    pub async fn place_slots(&self, mut places: Vec<(InstanceUid, Slot, Place)>) -> Result<(), StoreError> {
-        // Neighbours share pages.
-        places.sort_unstable_by_key(|(uid, ..)| *uid);
-        self.write(Durability::Behind, places.len(), move |db| {
-            let configs = places.iter().filter(|(_, slot, _)| *slot == Slot::Config);
+    /// Stores placements in any slots. Unknown agents and assignments are skipped. Write-behind.
+    pub async fn put_slot_placements(
+        &self,
+        mut placements: Vec<(InstanceUid, Slot, ConfigPlacement)>,
+    ) -> Result<(), StoreError> {
+        // Sort for page locality.
+        placements.sort_unstable_by_key(|(uid, ..)| *uid);
+        self.write(Durability::WriteBehind, placements.len(), move |db| {
+            let configs = placements.iter().filter(|(_, slot, _)| *slot == Slot::Config);
             db.statements.select_place.get()?.prefetch(configs.map(|(uid, ..)| [uid.as_bytes()]))?;
-            for (uid, slot, place) in &places {
+            for (uid, slot, place) in &placements {
                 match (slot, place.assignment) {
-                    (Slot::Config, _) => super::placing::put_place(db, *uid, place)?,
+                    (Slot::Config, _) => super::placing::put_placement(db, *uid, place)?,
                     (_, None) => {
                         let sql = "DELETE FROM agent_slot
                                    WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND slot = ?2";
@@ -50,13 +53,15 @@ impl Store {
     }
 
     /// The state of one agent's packages and connection settings.
-    pub async fn agent_slots(&self, uid: InstanceUid) -> Result<Vec<Place>, StoreError> {
+    pub async fn agent_slots(&self, uid: InstanceUid) -> Result<Vec<ConfigPlacement>, StoreError> {
         self.read(move |reader| {
             let mut statement = reader.conn.prepare_cached(
                 "SELECT s.state, s.assignment_id, s.revision_id, s.reason FROM agent a
                  JOIN agent_slot s ON s.agent_id = a.id WHERE a.uid = ?1 ORDER BY s.slot",
             )?;
-            Ok(statement.query_map([uid.as_bytes()], |row| place(row, 0))?.collect::<Result<_, _>>()?)
+            Ok(statement
+                .query_map([uid.as_bytes()], |row| placement_from_row(row, 0))?
+                .collect::<Result<_, _>>()?)
         })
         .await
     }

@@ -1,9 +1,9 @@
-//! The statements that the writer runs for agents, prepared when first used and held for good.
+//! The writer's agent statements, prepared on first use and then retained.
 
 use model::{AgentFacts, CredentialId, SessionEpoch, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
 
-use super::hot::{Hot, RemoteConfigColumns};
+use super::hot::{HotColumns, RemoteConfigColumns};
 use super::row::AgentBinding;
 use crate::error::StoreError;
 use crate::sql::{self, Connection, OptionalExtension, Row, Statement, params};
@@ -152,27 +152,27 @@ const fn update_part(part: Part) -> &'static str {
     }
 }
 
-/// What the writer compares a write with.
+/// The stored state that a write is compared with.
 pub(super) struct StoredAgent {
     pub(super) id: i64,
     pub(super) replaced_by: Option<InstanceUid>,
-    pub(super) hot: Hot,
+    pub(super) hot: HotColumns,
 }
 
 /// When a credential expires, and when it was revoked.
-pub(super) type CredentialMarks = (Option<UnixMillis>, Option<UnixMillis>);
+pub(super) type CredentialTimestamps = (Option<UnixMillis>, Option<UnixMillis>);
 
 impl Statements<'_> {
-    /// When a credential expires and was revoked; `None` when there is none.
-    pub(super) fn credential_marks(
+    /// Returns a credential's expiry and revocation times; `None` if it does not exist.
+    pub(super) fn credential_timestamps(
         &mut self,
         id: CredentialId,
-    ) -> Result<Option<CredentialMarks>, StoreError> {
-        let marks = self
+    ) -> Result<Option<CredentialTimestamps>, StoreError> {
+        let timestamps = self
             .credential
             .get()?
             .query_row([id.0], |row| Ok((value::optional_millis(row, 0)?, value::optional_millis(row, 1)?)));
-        Ok(marks.optional()?)
+        Ok(timestamps.optional()?)
     }
 
     pub(crate) fn binding_of(&mut self, uid: InstanceUid) -> Result<Option<AgentBinding>, StoreError> {
@@ -202,7 +202,7 @@ impl Statements<'_> {
         &mut self,
         (id, uid): (i64, InstanceUid),
         (credential, now): (CredentialId, UnixMillis),
-        hot: &Hot,
+        hot: &HotColumns,
         facts: &AgentFacts,
     ) -> Result<(), StoreError> {
         self.binding.get()?.invalidate([uid.as_bytes()])?;
@@ -238,7 +238,7 @@ impl Statements<'_> {
         Ok(())
     }
 
-    pub(super) fn update_hot(&mut self, id: i64, hot: &Hot) -> Result<(), StoreError> {
+    pub(super) fn update_hot(&mut self, id: i64, hot: &HotColumns) -> Result<(), StoreError> {
         self.update_hot.get()?.submit_batched(params![
             id,
             signed(hot.epoch.server.0),
@@ -277,8 +277,8 @@ impl Statements<'_> {
     }
 }
 
-fn stored_agent(row: &Row<'_>) -> sql::Result<(i64, Option<Vec<u8>>, Hot)> {
-    let hot = Hot {
+fn stored_agent(row: &Row<'_>) -> sql::Result<(i64, Option<Vec<u8>>, HotColumns)> {
+    let hot = HotColumns {
         epoch: SessionEpoch {
             server: model::ServerEpoch(unsigned(row.get(2)?)),
             session: unsigned(row.get(3)?),

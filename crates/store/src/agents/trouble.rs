@@ -12,33 +12,35 @@ use crate::sql::Row;
 use crate::store::Store;
 use crate::value;
 
-/// The most label sets per rule. Those that already have an alert come first.
+/// Maximum number of label sets per rule. Those with an open alert take precedence.
 const MAX_GROUPS: usize = 200;
-/// The agents that are named per group.
+/// Number of example agents per group.
 const EXAMPLES: usize = 3;
 
 /// The agents of one label set that one rule applies to.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Troubled {
-    /// How many it is known to apply to.
+pub struct AlertGroup {
+    /// Number of agents known to be affected.
     pub count: u64,
-    /// The names of a few.
+    /// Names of a few of them.
     pub examples: Vec<String>,
-    /// For agents that are gone: when the first went.
+    /// For missing agents, when the first one disconnected.
     pub since: Option<UnixMillis>,
 }
 
-/// By rule and labels. A group with a count of 0 has only agents that were in trouble when they were last heard.
-pub type TroubledAgents = BTreeMap<(Rule, Labels), Troubled>;
+/// Groups by rule and labels. A count of 0 means that all of the group's agents were affected when last seen but are no
+/// longer connected.
+pub type AlertGroups = BTreeMap<(Rule, Labels), AlertGroup>;
 
 impl Store {
-    /// The unhealthy and the gone agents, or only those among `stalled`. Agents that left in order, were replaced or
-    /// have lost their access do not count, and those of an ephemeral token are never gone. `open` are the groups to keep.
-    pub async fn troubled_agents(
+    /// Groups the unhealthy and missing agents, or only those among `stalled`. Agents that disconnected gracefully,
+    /// were replaced or lost access are excluded, and those of an ephemeral token never count as missing. Groups in
+    /// `open` are always retained.
+    pub async fn agent_alert_groups(
         &self,
         stalled: Option<Vec<InstanceUid>>,
         open: HashSet<(Rule, Labels)>,
-    ) -> Result<TroubledAgents, StoreError> {
+    ) -> Result<AlertGroups, StoreError> {
         self.read_snapshot(move |reader| {
             let (conn, live) = (&reader.conn, Live::load(&reader.conn)?);
             let connected = format!("(a.disconnected_at IS NULL AND a.owner_epoch IN {live})");
@@ -77,31 +79,31 @@ impl Store {
 }
 
 struct Groups<'a> {
-    found: TroubledAgents,
+    found: AlertGroups,
     open: &'a HashSet<(Rule, Labels)>,
-    /// The open and the added groups of each rule.
+    /// Number of open and added groups per rule.
     added: BTreeMap<Rule, usize>,
 }
 
 impl Groups<'_> {
     fn add(&mut self, row: &Row<'_>, is_stalled: bool) -> Result<(), StoreError> {
-        let gone_since = value::optional_millis(row, 3)?;
+        let missing_since = value::optional_millis(row, 3)?;
         let (is_unhealthy, is_ephemeral): (bool, bool) = (row.get(4)?, row.get(5)?);
-        let is_here = gone_since.is_none();
-        if !is_here && is_ephemeral {
+        let is_present = missing_since.is_none();
+        if !is_present && is_ephemeral {
             return Ok(());
         }
         let rules = [
-            (Rule::AgentsNotDelivering, is_stalled, is_here),
-            (Rule::AgentsUnhealthy, !is_stalled && is_unhealthy, is_here),
-            (Rule::AgentsGone, !is_stalled && !is_here, true),
+            (Rule::AgentsNotDelivering, is_stalled, is_present),
+            (Rule::AgentsUnhealthy, !is_stalled && is_unhealthy, is_present),
+            (Rule::AgentsGone, !is_stalled && !is_present, true),
         ];
         for (rule, _, is_known) in rules.into_iter().filter(|(_, applies, _)| *applies) {
             let labels = row.get::<_, Option<String>>(0)?.map(|text| serde_json::from_str(&text)).transpose();
             let key = (rule, labels.map_err(|_| StoreError::Corrupt("label"))?.unwrap_or_default());
             let Some(group) = self.group(key).filter(|_| is_known) else { continue };
             group.count += 1;
-            group.since = group.since.into_iter().chain(gone_since).min();
+            group.since = group.since.into_iter().chain(missing_since).min();
             if group.examples.len() < EXAMPLES {
                 let (name, host): (String, String) = (row.get(1)?, row.get(2)?);
                 group.examples.push(if host.is_empty() { name } else { format!("{name} on {host}") });
@@ -110,7 +112,7 @@ impl Groups<'_> {
         Ok(())
     }
 
-    fn group(&mut self, key: (Rule, Labels)) -> Option<&mut Troubled> {
+    fn group(&mut self, key: (Rule, Labels)) -> Option<&mut AlertGroup> {
         if !self.found.contains_key(&key) && !self.open.contains(&key) {
             let open = || self.open.iter().filter(|(rule, _)| *rule == key.0).count();
             let added = self.added.entry(key.0).or_insert_with(open);

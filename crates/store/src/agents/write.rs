@@ -1,56 +1,52 @@
-//! What the control plane asks to have written of an agent. How it is written: `apply`.
+//! Agent write requests from the control plane. `apply` executes them.
 
 use bytes::Bytes;
 use model::{AgentParts, SessionEpoch, Transport, UnixMillis};
 use opamp_proto::{AgentCapabilities, InstanceUid, Part};
 
-/// A change of one agent. What is `None` stays as it is (S2).
+/// A change to one agent. `None` fields are left unchanged (S2).
 #[derive(Debug, Clone, PartialEq)]
 pub struct AgentWrite {
-    /// Whose.
     pub uid: InstanceUid,
-    /// By which session. Not applied when the row is of a newer one.
+    /// The writing session. The write is dropped if a newer session owns the row.
     pub epoch: SessionEpoch,
-    /// When the agent was heard. Written along with other changes, never alone.
+    /// Time of the agent's last message. Only written together with other changes.
     pub last_seen: UnixMillis,
-    /// Its last sequence number. Written along with other changes, never alone.
+    /// Its last sequence number. Only written together with other changes.
     pub sequence_num: u64,
-    /// Its capabilities.
     pub capabilities: Option<AgentCapabilities>,
-    /// The session, when it is new: takes away any mark of the last one.
+    /// Set for a new session; clears the previous session's marks.
     pub session: Option<SessionStart>,
-    /// A turn in the session.
+    /// A change of the session's state.
     pub mark: Option<Mark>,
     /// The encoded parts that changed.
     pub parts: AgentParts,
 }
 
-/// How a session began.
+/// Details of a new session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionStart {
-    /// What the agent speaks.
     pub transport: Transport,
-    /// Where it comes from, `address:port`.
+    /// `address:port`.
     pub peer_address: String,
-    /// When.
     pub since: UnixMillis,
 }
 
-/// A turn in an agent's session.
+/// A change of a session's connection state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// It is overdue since then.
+    /// Overdue since this time.
     Silent(UnixMillis),
-    /// It was overdue and is heard again.
-    Heard,
-    /// Its session ended then.
+    /// A silent agent sent a message.
+    Resumed,
+    /// The session ended at this time.
     Disconnected(UnixMillis),
-    /// Its session ended then, and the agent had announced that.
+    /// The session ended gracefully at this time.
     Departed(UnixMillis),
 }
 
 impl AgentWrite {
-    /// A write that changes nothing yet.
+    /// Creates an empty write.
     pub fn new(uid: InstanceUid, epoch: SessionEpoch, last_seen: UnixMillis) -> Self {
         Self {
             uid,
@@ -64,7 +60,7 @@ impl AgentWrite {
         }
     }
 
-    /// The status of a remote configuration, when it asks for nothing else.
+    /// Returns the remote configuration status, if that is the only change.
     pub(super) fn only_status(&self) -> Option<&Bytes> {
         let is_alone = self.capabilities.is_none() && self.session.is_none() && self.mark.is_none();
         let mut parts = self.parts.iter();
@@ -74,36 +70,34 @@ impl AgentWrite {
         }
     }
 
-    /// Whether it asks for nothing, as a heartbeat does. Such a write is not carried out.
+    /// Whether it changes nothing, as for a heartbeat. Such writes are skipped.
     pub fn is_empty(&self) -> bool {
         self.capabilities.is_none() && self.session.is_none() && self.mark.is_none() && self.parts.is_empty()
     }
 }
 
-/// What became of a batch.
+/// The result of a batch of writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct WriteReport {
     /// Rows that were written.
     pub written: usize,
-    /// Writes that would not have changed anything, and were not carried out.
+    /// Writes that were skipped because they changed nothing.
     pub unchanged: usize,
-    /// Writes of a session that is not the newest.
+    /// Writes from superseded sessions.
     pub stale: usize,
-    /// Those of them whose agent has a later session on another server.
+    /// The stale writes whose agent has a later session on another server.
     pub superseded: Vec<(InstanceUid, SessionEpoch)>,
     /// Sessions on other live servers that were still open when a write replaced them.
     pub moved: Vec<(InstanceUid, SessionEpoch)>,
     /// Agents without a row: never enrolled, or forgotten since. They must enrol again.
     pub unknown: Vec<InstanceUid>,
-    /// Agents that were found to be the successors of others.
+    /// Replacements that were detected.
     pub replaced: Vec<Replaced>,
 }
 
-/// One agent that came in the place of another.
+/// A new agent and the old one that it replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replaced {
-    /// The agent that is gone.
     pub old: InstanceUid,
-    /// The agent that came.
     pub new: InstanceUid,
 }

@@ -22,31 +22,26 @@ const PREFIX: &str = "channel/";
 /// A channel, without its credentials.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Channel {
-    /// Its name.
     pub name: String,
-    /// The part of its destination that may be shown.
+    /// The non-secret part of its destination.
     pub destination: String,
-    /// Its kind and route.
     pub settings: ChannelSettings,
-    /// Who created it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
 /// A channel's kind and route.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ChannelSettings {
-    /// Its kind.
     pub kind: ChannelKind,
     /// Which alerts it receives.
     pub route: Route,
 }
 
-/// How a channel's deliveries fare.
+/// A channel's delivery status.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ChannelStatus {
-    /// The messages that wait.
+    /// Number of queued messages.
     pub pending: u64,
     /// The delivery that was attempted last.
     pub last: Option<Delivery>,
@@ -58,7 +53,7 @@ impl Channel {
         format!("{PREFIX}{}", self.name)
     }
 
-    /// A delivery of a message that is not queued.
+    /// Builds an unqueued delivery for a message.
     pub fn delivery(&self, message: &Message, now: UnixMillis) -> Delivery {
         let event = match message.rule {
             None => "alert.test",
@@ -98,8 +93,8 @@ impl Store {
         .await
     }
 
-    /// Adds a channel or, unless `is_new`, changes one and retries its waiting messages at once. Returns false if its
-    /// name is taken, or it does not exist. Durable.
+    /// Creates a channel if `is_new`; otherwise updates it and retries its queued messages immediately. Returns false
+    /// if the name is taken or the channel does not exist. Durable.
     pub async fn put_channel(
         &self,
         (channel, is_new): (Channel, bool),
@@ -132,7 +127,7 @@ impl Store {
         .await
     }
 
-    /// How a channel's deliveries fare.
+    /// Returns a channel's delivery status.
     pub async fn channel_status(&self, channel: &Channel) -> Result<ChannelStatus, StoreError> {
         let name = channel.outbox();
         self.read(move |reader| {
@@ -148,7 +143,7 @@ impl Store {
         .await
     }
 
-    /// The alerts that a channel knows as firing.
+    /// Returns the alerts that were last sent to a channel as firing.
     pub async fn sent_alerts(&self, channel: &Channel) -> Result<BTreeMap<i64, Sent>, StoreError> {
         let name = channel.outbox();
         self.read(move |reader| {
@@ -162,7 +157,7 @@ impl Store {
         .await
     }
 
-    /// Queues a message and records what the channel then knows, in one transaction. Durable.
+    /// Queues a message and updates the channel's sent alerts, in one transaction. Durable.
     pub async fn queue_message(
         &self,
         channel: &Channel,

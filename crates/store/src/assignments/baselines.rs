@@ -1,4 +1,4 @@
-//! What agents ran before a rollout, where that is no revision of a configuration.
+//! What agents ran before a rollout, if that was not a known revision.
 
 use model::{AssignmentId, RevisionId};
 use opamp_proto::InstanceUid;
@@ -13,7 +13,6 @@ use crate::writer::Durability;
 pub struct AgentBaseline {
     /// The assignment whose rollout replaced them.
     pub assignment: AssignmentId,
-    /// The agent.
     pub uid: InstanceUid,
     /// For an OpAMP Bridge, the revision that replaced these resources. `None`: they are a whole configuration.
     pub revision: Option<RevisionId>,

@@ -1,6 +1,6 @@
-//! What rollouts granted to single agents.
+//! Rollout grants to individual agents.
 
-use model::assignment::{FaultKind, Given};
+use model::assignment::{FaultKind, SlotContent};
 use model::{Assignment, AssignmentId, Grant, RevisionId};
 use opamp_proto::InstanceUid;
 
@@ -14,7 +14,7 @@ const COLUMNS: &str = "assignment_id, uid, revision_id, batch, was_healthy, forg
     previous_revision, previous_empty, reverted, failure, baseline";
 
 impl Store {
-    /// What rollouts granted.
+    /// Returns all grants.
     pub async fn grants(&self) -> Result<Vec<(AssignmentId, InstanceUid, Grant)>, StoreError> {
         self.read(|reader| {
             let mut statement =
@@ -43,9 +43,9 @@ fn grant(row: &Row<'_>) -> Result<(AssignmentId, InstanceUid, Grant), StoreError
         forgiven: row.get(5)?,
         at: value::millis(row, 6)?,
         previous: match (row.get(7)?, row.get(8)?) {
-            (Some(id), _) => Given::Revision(RevisionId(id)),
-            (None, true) => Given::Empty,
-            (None, false) => Given::Unknown,
+            (Some(id), _) => SlotContent::Revision(RevisionId(id)),
+            (None, true) => SlotContent::Empty,
+            (None, false) => SlotContent::Unknown,
         },
         reverted: row.get(9)?,
         failure: row.get::<_, Option<String>>(10)?.as_deref().map(fault_kind).transpose()?,
@@ -54,7 +54,7 @@ fn grant(row: &Row<'_>) -> Result<(AssignmentId, InstanceUid, Grant), StoreError
     Ok((AssignmentId(row.get(0)?), value::uid(&row.get::<_, Vec<u8>>(1)?)?, grant))
 }
 
-/// Writes what a change does to grants. `changed` is the assignment after it.
+/// Applies a change to the grants. `changed` is the updated assignment.
 pub(super) fn write(
     conn: &Connection,
     change: &AssignmentChange,
@@ -83,14 +83,14 @@ pub(super) fn write(
             to.forgiven,
             to.at.0,
             to.previous.revision().map(|id| id.0),
-            to.previous == Given::Empty,
+            to.previous == SlotContent::Empty,
             to.reverted,
             to.failure.map(FaultKind::as_str),
             to.baseline.as_ref().map(to_json).transpose()?,
         ))?;
     }
     let Some(target) = changed.target else { return Ok(()) };
-    // A rollout to all at once has no grants: who failed or is forgiven has the only ones.
+    // An immediate rollout has no grants, except those created here for failed or ignored agents.
     let mut mark = conn.prepare_cached(
         "INSERT INTO assignment_grant (assignment_id, uid, revision_id, batch, was_healthy, forgiven, granted_at, failure)
          VALUES (?1, ?2, ?3, 1, 1, ?4, ?5, ?6)
@@ -98,7 +98,7 @@ pub(super) fn write(
          SET forgiven = excluded.forgiven, failure = coalesce(excluded.failure, assignment_grant.failure)",
     )?;
     let failed = change.failed.iter().map(|(uid, kind)| (uid, Some(kind.as_str())));
-    for (uid, failure) in failed.chain(change.forgive.iter().map(|uid| (uid, None))) {
+    for (uid, failure) in failed.chain(change.ignore_failures.iter().map(|uid| (uid, None))) {
         mark.submit((id, uid.as_bytes(), target.0, failure.is_none(), changed.updated_at.0, failure))?;
     }
     if change.revert {

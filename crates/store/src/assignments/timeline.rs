@@ -7,10 +7,9 @@ use crate::store::Store;
 use crate::value::{self, signed, unsigned};
 use crate::writer::Durability;
 
-/// A rollout at one moment.
+/// A snapshot of a rollout's progress.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RolloutSample {
-    /// When.
     pub at: UnixMillis,
     /// The assignment's state.
     pub state: AssignmentState,
@@ -29,13 +28,13 @@ pub struct RolloutSample {
 }
 
 impl Store {
-    /// Adds a sample and deletes those of earlier rollouts. Written behind.
+    /// Adds a sample and deletes those of earlier rollouts. Write-behind.
     pub async fn add_rollout_sample(
         &self,
         id: AssignmentId,
         sample: RolloutSample,
     ) -> Result<(), StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             let mut prune = db.conn.prepare_cached(
                 "DELETE FROM rollout_sample WHERE assignment_id = ?1
                  AND at < (SELECT rollout_started_at FROM assignment WHERE id = ?1)",

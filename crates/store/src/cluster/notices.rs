@@ -1,4 +1,5 @@
-//! The outbox through which servers tell each other about changes. NOTIFY only wakes them up, so a lost one loses nothing.
+//! The outbox through which servers notify each other of changes. `NOTIFY` is only a wake-up, so losing one loses no
+//! data.
 
 use std::time::Duration;
 
@@ -11,11 +12,11 @@ use crate::store::Store;
 use crate::value::{signed, unsigned};
 use crate::writer::Durability;
 
-/// Notices kept for servers that fall behind.
-const KEPT: i64 = 20_000;
+/// Number of notices retained for lagging servers.
+const MAX_NOTICES: i64 = 20_000;
 
 /// How often the listener checks its connection.
-const PING: Duration = Duration::from_millis(500);
+const PING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What was published after a given id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,7 +35,7 @@ impl Store {
         if payloads.is_empty() {
             return Ok(());
         }
-        self.write(Durability::Behind, payloads.len(), move |db| {
+        self.write(Durability::WriteBehind, payloads.len(), move |db| {
             let mut id = last_id(db.conn)?;
             let mut insert =
                 db.conn.prepare_cached("INSERT INTO notice (id, origin, payload) VALUES (?1, ?2, ?3)")?;
@@ -42,7 +43,7 @@ impl Store {
                 id += 1;
                 insert.submit_batched((id, signed(db.epoch), payload))?;
             }
-            db.conn.prepare_cached("DELETE FROM notice WHERE id <= ?1")?.submit([id - KEPT])?;
+            db.conn.prepare_cached("DELETE FROM notice WHERE id <= ?1")?.submit([id - MAX_NOTICES])?;
             if db.conn.is_postgres() {
                 db.conn.prepare_cached("NOTIFY muster")?.submit([])?;
             }
@@ -73,7 +74,7 @@ impl Store {
         .await
     }
 
-    /// Resolves when there may be new notices, at once if that happened since the previous call. For one caller.
+    /// Resolves when there may be new notices, immediately if any arrived since the previous call. Supports one caller.
     pub async fn notified(&self) {
         self.notifications().notified().await;
     }
@@ -89,7 +90,7 @@ pub(crate) fn listen(session: &Session, stop: &Notify) {
         if let Err(error) = session.execute_batch("") {
             tracing::debug!(error = &error as &dyn std::error::Error, "cannot listen for notifications");
         }
-        if session.idle(PING, stop.notified()) {
+        if session.idle(PING_INTERVAL, stop.notified()) {
             return;
         }
     }

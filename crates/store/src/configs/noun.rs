@@ -1,128 +1,113 @@
-//! What the store knows of configurations, and what can become of a change.
+//! Row and result types for configurations.
 
 use model::{ConfigId, RevisionId, Slot, UnixMillis};
 
 use crate::version::Expected;
 
-/// A configuration with what its last revision says.
+/// A configuration with its latest revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigRow {
-    /// Its number.
     pub id: ConfigId,
     /// The slot that its assignments fill.
     pub slot: Slot,
-    /// Its name; unique.
+    /// Unique name.
     pub name: String,
-    /// What it is for.
     pub description: String,
-    /// When it was made.
     pub created_at: UnixMillis,
-    /// Counts changes of the description and the revisions.
+    /// Incremented by each description change and new revision.
     pub version: u64,
-    /// Its last revision.
     pub latest: RevisionRow,
-    /// How many assignments it has.
+    /// Number of assignments.
     pub assignments: u64,
-    /// How many agents are to run one of its revisions.
+    /// Number of agents whose desired revision belongs to it.
     pub agents: u64,
 }
 
 /// A revision without its files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RevisionRow {
-    /// Its number over all configurations.
+    /// Unique across configurations.
     pub id: RevisionId,
-    /// Whose it is.
     pub config: ConfigId,
     /// Its number within its configuration, from 1.
     pub number: u32,
-    /// Who wrote it.
     pub author: String,
-    /// Why.
     pub message: String,
-    /// When.
     pub created_at: UnixMillis,
     /// The `config_hash` of its files.
     pub hash: Vec<u8>,
 }
 
-/// A revision in a history.
+/// An entry in a configuration's revision history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryRow {
-    /// The revision.
     pub revision: RevisionRow,
-    /// Name, type and length of its files.
+    /// Name, content type and size of each file.
     pub files: Vec<(String, String, u64)>,
-    /// How many assignments settled on it or go there.
+    /// Number of assignments that have it as settled or target revision.
     pub assignments: u64,
 }
 
 /// One file of a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredFile {
-    /// Its name; empty for the only one.
+    /// Empty for a single unnamed file.
     pub name: String,
     /// Its MIME type.
     pub content_type: String,
-    /// Its content.
     pub body: Vec<u8>,
 }
 
-/// A revision to be written.
+/// A revision to create.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewRevision {
-    /// Who writes it.
     pub author: String,
-    /// Why.
     pub message: String,
-    /// When.
     pub created_at: UnixMillis,
     /// The `config_hash` of the files.
     pub hash: Vec<u8>,
-    /// The files.
     pub files: Vec<StoredFile>,
 }
 
-/// What the author of a revision saw of its configuration.
+/// The state of a configuration that a new revision is based on.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Seen {
-    /// The number of the last revision; `None`: it does not matter.
+pub struct RevisionBase {
+    /// The expected latest revision number; `None` skips the check.
     pub revision: Option<u32>,
-    /// Versions of the configuration.
+    /// The expected configuration versions.
     pub versions: Expected,
 }
 
-/// What became of a new revision.
+/// The result of adding a revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Added {
-    /// It is written.
+pub enum AddRevisionOutcome {
+    /// The revision was created.
     Revision(RevisionRow),
-    /// The last one has the same files; nothing was written.
+    /// The latest revision has the same files; nothing was written.
     Unchanged(RevisionRow),
-    /// It was based on another one than the last, which is this.
+    /// It was not based on the latest revision, which is returned.
     Outdated(RevisionRow),
 }
 
-/// What became of a change that named the version it is about.
+/// The result of a versioned change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Changed<T> {
-    /// Done.
+pub enum ChangeOutcome<T> {
     Done(T),
-    /// Somebody was quicker: nothing was changed.
-    Meanwhile,
-    /// There is no such thing.
+    /// Version conflict; nothing was changed.
+    Conflict,
+    /// The object does not exist.
     Unknown,
-    /// It is in use by so many assignments and overrides, and stays.
+    /// Not deleted, because this many assignments and overrides use it.
     InUse(u64),
 }
 
 /// A page of configurations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigPage {
-    /// They, by name.
+    /// Sorted by name.
     pub items: Vec<ConfigRow>,
-    /// The name after which the next page begins.
+    /// The name after which the next page starts.
     pub next: Option<String>,
-    /// How many there are on all pages.
+    /// Number of matches across all pages.
     pub total: u64,
 }

@@ -1,4 +1,4 @@
-//! Rows of configurations and revisions.
+//! Queries and row decoding for configurations and revisions.
 
 use model::{ConfigId, RevisionId, Slot};
 
@@ -27,9 +27,11 @@ pub(super) fn page(
 ) -> Result<ConfigPage, StoreError> {
     let pattern = text.map(crate::value::like_pattern);
     let matching = "c.kind = 'config' AND (CAST(?1 AS TEXT) IS NULL OR lower(c.name) LIKE ?1 ESCAPE '\\' OR lower(c.description) LIKE ?1 ESCAPE '\\')";
-    let own =
-        scope.map_or_else(|| "TRUE".to_owned(), |it| crate::sql::scopes::named("c.name", "", &it.configs));
-    let matching = format!("{matching} AND {own}");
+    let in_scope = scope.map_or_else(
+        || "TRUE".to_owned(),
+        |it| crate::sql::scopes::name_condition("c.name", "", &it.configs),
+    );
+    let matching = format!("{matching} AND {in_scope}");
     let sql =
         format!("{SELECT_CONFIG} WHERE {matching} AND (c.name > ?2 OR ?2 IS NULL) ORDER BY c.name LIMIT ?3");
     let mut statement = conn.prepare_cached(&sql)?;

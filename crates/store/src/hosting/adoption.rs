@@ -13,8 +13,8 @@ use crate::writer::Durability;
 impl Store {
     /// Records a host's inventory, or that it has none. A crash may lose it: the host reports it again when it reconnects.
     pub async fn put_inventory(&self, host: HostId, inventory: Option<&Inventory>) -> Result<(), StoreError> {
-        let text = inventory.map(|it| json::text(it, "inventory")).transpose()?;
-        self.write(Durability::Behind, 1, move |db| {
+        let text = inventory.map(|it| json::encode(it, "inventory")).transpose()?;
+        self.write(Durability::WriteBehind, 1, move |db| {
             let Some(text) = &text else {
                 db.conn.execute("DELETE FROM host_inventory WHERE host_id = ?1", [host.as_str()])?;
                 return Ok(());
@@ -27,7 +27,7 @@ impl Store {
         .await
     }
 
-    /// Takes volumes that are given up off a host's inventory, so that services no longer wait for that host.
+    /// Removes abandoned volumes from a host's inventory, so that services no longer wait for that host.
     pub async fn forget_volumes(&self, host: HostId, names: Vec<String>) -> Result<(), StoreError> {
         let load = self.host_loads(Some(vec![host.clone()]), false).await?.pop();
         let Some(mut inventory) = load.and_then(|it| it.inventory) else { return Ok(()) };
@@ -48,7 +48,7 @@ pub(super) fn put(
 ) -> Result<(), StoreError> {
     conn.execute("DELETE FROM adoption WHERE project_id = ?1", [project.as_str()])?;
     if let Some(adoption) = adoption {
-        let row = (project.as_str(), adoption.host_id.as_str(), json::text(adoption, "adoption")?);
+        let row = (project.as_str(), adoption.host_id.as_str(), json::encode(adoption, "adoption")?);
         conn.execute("INSERT INTO adoption (project_id, host_id, spec) VALUES (?1, ?2, ?3)", row)?;
     }
     Ok(())

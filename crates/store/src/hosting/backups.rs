@@ -15,13 +15,9 @@ use crate::writer::Durability;
 /// The tables, which all have the same columns.
 #[derive(Debug, Clone, Copy)]
 pub enum Table {
-    /// Backups.
     Backups,
-    /// Restores.
     Restores,
-    /// Schedules.
     Schedules,
-    /// Targets.
     Targets,
 }
 
@@ -36,9 +32,8 @@ impl Table {
     }
 }
 
-/// A document.
+/// A JSON document stored in one of the tables.
 pub trait Record: Serialize + DeserializeOwned + Clone + Send + 'static {
-    /// Its table.
     const TABLE: Table;
 
     /// Its key.
@@ -143,6 +138,6 @@ fn put<R: Record>(conn: &Connection, record: &R) -> Result<(), StoreError> {
     let sql = format!(
         "INSERT INTO {table} VALUES (?1, ?2, ?3, ?4) ON CONFLICT (id) DO UPDATE SET active = ?3, document = ?4"
     );
-    conn.execute(&sql, (record.id(), record.project(), record.is_active(), json::text(record, table)?))?;
+    conn.execute(&sql, (record.id(), record.project(), record.is_active(), json::encode(record, table)?))?;
     Ok(())
 }

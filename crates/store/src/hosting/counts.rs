@@ -1,4 +1,4 @@
-//! What monitoring counts of hosts and services, without reading what each of them is.
+//! Lightweight host and service counts for monitoring.
 
 use std::collections::BTreeMap;
 
@@ -9,36 +9,35 @@ use crate::error::StoreError;
 use crate::sql::Row;
 use crate::store::Store;
 
-/// A host, as far as it is counted.
+/// The host fields that monitoring needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HostMark {
-    /// Which.
+pub struct HostSummary {
     pub id: HostId,
-    /// It removes nothing until an operator says so.
+    /// Whether it removes nothing until an operator confirms.
     pub adopting: bool,
-    /// It has been connected.
-    pub was_here: bool,
+    /// Whether it has ever connected.
+    pub has_connected: bool,
 }
 
-/// A service, as far as it is counted.
+/// A service's replica counts.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ServiceMark {
-    /// How many replicas its current release has; none without one.
-    pub wanted: u32,
-    /// Its serving replicas on each host, and how many of those said last that they work.
-    pub on: BTreeMap<HostId, (u32, u32)>,
+pub struct ServiceCounts {
+    /// The replica count of its current release; 0 without one.
+    pub desired: u32,
+    /// For each host, the number of serving replicas and how many of them last reported as working.
+    pub by_host: BTreeMap<HostId, (u32, u32)>,
 }
 
 impl Store {
-    /// Every host.
-    pub async fn host_marks(&self) -> Result<Vec<HostMark>, StoreError> {
+    /// Returns a summary of every host.
+    pub async fn host_summaries(&self) -> Result<Vec<HostSummary>, StoreError> {
         self.read_snapshot(move |reader| {
             let sql = "SELECT id, adopting, last_seen IS NOT NULL FROM host";
             let row = |row: &Row<'_>| {
-                Ok(HostMark {
+                Ok(HostSummary {
                     id: json::parsed(row, 0, "host id")?,
                     adopting: row.get(1)?,
-                    was_here: row.get(2)?,
+                    has_connected: row.get(2)?,
                 })
             };
             json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)
@@ -46,20 +45,20 @@ impl Store {
         .await
     }
 
-    /// Every service.
-    pub async fn service_marks(&self) -> Result<BTreeMap<ServiceId, ServiceMark>, StoreError> {
+    /// Returns the replica counts of every service.
+    pub async fn service_counts(&self) -> Result<BTreeMap<ServiceId, ServiceCounts>, StoreError> {
         self.read_snapshot(move |reader| {
-            // What says no number runs once.
+            // A scale without a count is a singleton.
             let sql = "SELECT s.id, CASE WHEN l.id IS NULL THEN 0 
                            WHEN json_extract(l.spec, '$.scale.kind') = 'global' THEN coalesce(nullif(
                                (SELECT count(DISTINCT host_id) FROM replica WHERE service_id = s.id AND job IS NULL), 0), 1)
                            ELSE coalesce(CAST(json_extract(l.spec, '$.scale.count') AS BIGINT), 1) END
                  FROM service s LEFT JOIN service_release l ON l.id = s.current";
             let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "service id")?, row.get(1)?));
-            let wanted = json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)?;
-            let mut marks: BTreeMap<ServiceId, ServiceMark> = wanted
+            let desired = json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)?;
+            let mut services: BTreeMap<ServiceId, ServiceCounts> = desired
                 .into_iter()
-                .map(|(id, wanted)| (id, ServiceMark { wanted, on: BTreeMap::new() }))
+                .map(|(id, desired)| (id, ServiceCounts { desired, by_host: BTreeMap::new() }))
                 .collect();
             let sql = "SELECT service_id, host_id, count(*),
                  count(*) FILTER (WHERE (json_extract(report, '$.state') = 'running'
@@ -71,16 +70,16 @@ impl Store {
                        FROM replica WHERE phase = 'serving' GROUP BY service_id, host_id";
             let row = |row: &Row<'_>| {
                 let (all, ready): (u32, u32) = (row.get(2)?, row.get(3)?);
-                let on: (ServiceId, HostId) =
+                let key: (ServiceId, HostId) =
                     (json::parsed(row, 0, "service id")?, json::parsed(row, 1, "host id")?);
-                Ok((on, (all, ready)))
+                Ok((key, (all, ready)))
             };
             for ((service, host), counts) in json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)? {
-                if let Some(mark) = marks.get_mut(&service) {
-                    mark.on.insert(host, counts);
+                if let Some(service_counts) = services.get_mut(&service) {
+                    service_counts.by_host.insert(host, counts);
                 }
             }
-            Ok(marks)
+            Ok(services)
         })
         .await
     }

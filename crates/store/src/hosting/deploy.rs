@@ -1,5 +1,5 @@
-//! A deployment begins: the project, its services, their new releases and what goes from where to where, in one
-//! transaction. One that is under way gives way to it.
+//! Starts a deployment: writes the project, its services, their new releases and the deployment items in one
+//! transaction. It supersedes any deployment in progress.
 
 use host_proto::id::{ProjectId, ServiceId};
 use model::UnixMillis;
@@ -18,33 +18,30 @@ use crate::value::signed;
 use crate::version::Expected;
 use crate::writer::{Db, Durability};
 
-/// A deployment to begin.
+/// A deployment to start.
 #[derive(Debug, Clone)]
 pub struct NewDeployment {
-    /// The project as it is to be; made when it is not there yet.
+    /// The project's new state; created if it does not exist.
     pub project: Project,
     /// What it was deployed from; `None` for a deployment without files.
     pub source: Option<NewSource>,
-    /// The version of the project that all this was worked out from.
+    /// The project version that the plan is based on.
     pub expected: Expected,
-    /// Services that are new.
+    /// Services to create.
     pub services: Vec<Service>,
-    /// Releases that are new; their numbers are given here.
+    /// Releases to create; the store assigns their numbers.
     pub releases: Vec<Release>,
-    /// What an adoption records with it.
+    /// Additional writes, for an adoption.
     pub writes: Vec<super::steps::ProjectWrite>,
-    /// What goes from where to where.
+    /// The release change of each service.
     pub items: Vec<DeploymentItem>,
-    /// Who wants it.
     pub created_by: String,
-    /// Why.
     pub message: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
 impl Store {
-    /// Begins a deployment. Durable, with `entry` about it.
+    /// Starts a deployment and records `entry`. Durable.
     pub async fn begin_deployment(
         &self,
         new: NewDeployment,
@@ -54,7 +51,7 @@ impl Store {
         self.write(Durability::Durable, 4, move |db| begin(db, &vault, &new, &entry)).await
     }
 
-    /// Ends the deployment of a project that is under way, so that the services go back. Durable, with `entry` about it.
+    /// Rolls back a running deployment and records `entry`. Durable.
     pub async fn abort_deployment(
         &self,
         id: DeploymentId,
@@ -74,8 +71,8 @@ impl Store {
         .await
     }
 
-    /// Removes a project of which nothing runs any more, its volumes with it: only the records, hosts remove what they
-    /// are told. Durable, with `entry` about it.
+    /// Deletes the records of a project that has no replicas or volumes left, and records `entry`. Hosts remove their
+    /// resources separately. Durable.
     pub async fn remove_project(&self, id: ProjectId, entry: AuditEntry) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let used: i64 = db.conn.query_row(
@@ -138,8 +135,8 @@ fn begin(
             ),
             |row| row.get(0),
         )?;
-    for (place, item) in new.items.iter().enumerate() {
-        insert_item(db, id, place, item)?;
+    for (position, item) in new.items.iter().enumerate() {
+        insert_item(db, id, position, item)?;
     }
     if let Some(source) = &new.source {
         project_sources::put(db, vault, &new.project.id, Some(DeploymentId(id)), source, entry)?;
@@ -149,11 +146,11 @@ fn begin(
         &new.project.id,
         new.releases.iter().any(|it| !it.spec.domains.is_empty()),
     )?;
-    let mut told = value!({ "deployment": id, "services": new.items.len(), "message": new.message });
+    let mut details = value!({ "deployment": id, "services": new.items.len(), "message": new.message });
     for (key, detail) in entry.after.iter().filter_map(|it| it.as_object()).flatten() {
-        told[key] = detail.clone();
+        details[key] = detail.clone();
     }
-    audit::record(db, &entry.with(None, Some(told)))?;
+    audit::record(db, &entry.with(None, Some(details)))?;
     Ok(Deployment {
         id: DeploymentId(id),
         project_id: new.project.id.clone(),
@@ -168,11 +165,11 @@ fn begin(
 }
 
 fn put_project(db: &Db<'_>, new: &NewDeployment) -> Result<(), StoreError> {
-    let found = super::projects::rows_of(db.conn, new.project.id.as_str())?;
+    let found = super::projects::load_without_secrets(db.conn, new.project.id.as_str())?;
     let version = found.as_ref().map_or(0, |rows| rows.project.version);
     new.expected.check(version, "project")?;
-    if let Some(world) = &found {
-        super::projects::keep_shared(db.conn, world)?;
+    if let Some(snapshot) = &found {
+        super::projects::persist_shared(db.conn, snapshot)?;
     }
     let project = &new.project;
     db.conn
@@ -185,8 +182,8 @@ fn put_project(db: &Db<'_>, new: &NewDeployment) -> Result<(), StoreError> {
         .execute((
             project.id.as_str(),
             &project.name,
-            json::text(&project.networks, "network")?,
-            json::text(&project.volumes, "volume")?,
+            json::encode(&project.networks, "network")?,
+            json::encode(&project.volumes, "volume")?,
             project.created_at.0,
             signed(version + 1),
         ))?;
@@ -209,7 +206,7 @@ fn insert_release(db: &Db<'_>, vault: &Vault, release: &Release) -> Result<(), S
             release.service_id.as_str(),
             number,
             spec.to_json().map_err(|_| StoreError::Corrupt("release"))?,
-            json::text(&files, "file")?,
+            json::encode(&files, "file")?,
             &release.container_hash,
             &release.author,
             &release.message,
@@ -229,7 +226,7 @@ fn next_number(db: &Db<'_>, service: &ServiceId) -> Result<i64, StoreError> {
     Ok(db.conn.prepare_cached(sql)?.query_row([service.as_str()], |row| row.get(0))?)
 }
 
-fn insert_item(db: &Db<'_>, id: i64, place: usize, item: &DeploymentItem) -> Result<(), StoreError> {
+fn insert_item(db: &Db<'_>, id: i64, position: usize, item: &DeploymentItem) -> Result<(), StoreError> {
     let (outcome, reason) = super::steps::outcome(&item.outcome);
     debug_assert_eq!(item.outcome, ItemOutcome::Waiting);
     // Retention may have deleted the target of a rollback since it was planned.
@@ -245,14 +242,14 @@ fn insert_item(db: &Db<'_>, id: i64, place: usize, item: &DeploymentItem) -> Res
         )?
         .execute((
             id,
-            i64::try_from(place).unwrap_or(i64::MAX),
+            i64::try_from(position).unwrap_or(i64::MAX),
             item.service_id.as_str(),
             item.from.as_ref().map(|id| id.as_str()),
             item.to.as_ref().map(|id| id.as_str()),
             outcome,
             reason,
             &item.service_name,
- json::text(&item.canary, "canary")?,
+ json::encode(&item.canary, "canary")?,
         ))?;
     Ok(())
 }

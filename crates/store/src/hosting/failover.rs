@@ -18,7 +18,7 @@ impl Store {
         .await
     }
 
-    /// Records that a host failed over or returned. Durable, with `entry` if that changes anything.
+    /// Records that a host failed over or returned, with `entry` if that is a change. Durable.
     pub async fn set_failed_over(
         &self,
         host: HostId,

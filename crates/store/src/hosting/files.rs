@@ -1,5 +1,5 @@
-//! Secrets and configurations of projects, every version of them, and credentials for registries. Contents are sealed by
-//! the control plane; nothing here can open them.
+//! Versioned project secrets and configs, and registry credentials. The control plane seals the contents; the store
+//! cannot decrypt them.
 
 use std::collections::BTreeSet;
 
@@ -19,32 +19,27 @@ use crate::writer::Durability;
 
 const COLUMNS: &str = "id, project_id, kind, name, number, sha256, size_bytes, created_by, created_at";
 
-/// A version of a file to be kept.
+/// A file version to store.
 #[derive(Debug, Clone)]
 pub struct NewFile {
-    /// Its identifier.
     pub id: FileId,
-    /// Whose it is.
     pub project_id: ProjectId,
-    /// What it is.
     pub kind: FileKind,
     /// Its name in the project.
     pub name: String,
-    /// A keyed hash of the content: equal contents are one version.
+    /// A keyed hash of the content, used to deduplicate versions.
     pub fingerprint: [u8; 32],
     /// Length of the content in bytes.
     pub size_bytes: u64,
     /// The content.
     pub sealed: SealedSecret,
-    /// Who sets it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
 }
 
 impl Store {
-    /// Keeps a version of a file; whether it is a new one. Durable, with `entry` about it. The project need not exist yet
-    /// when its identifier is taken for it: see [`Store::reserve_project`].
+    /// Stores a file version and returns whether it is new, recording `entry` if so. Durable. To store files before the
+    /// first deployment, see `Store::reserve_project`.
     pub async fn put_file(&self, new: NewFile, entry: AuditEntry) -> Result<(FileVersion, bool), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = format!(
@@ -77,8 +72,8 @@ impl Store {
                     new.created_by,
                     new.created_at.0,
                 ])?;
-            let told = value!({ "version": number, "size_bytes": new.size_bytes });
-            audit::record(db, &entry.with(None, Some(told)))?;
+            let details = value!({ "version": number, "size_bytes": new.size_bytes });
+            audit::record(db, &entry.with(None, Some(details)))?;
             let version = FileVersion {
                 id: new.id.clone(),
                 project_id: new.project_id.clone(),
@@ -108,8 +103,8 @@ impl Store {
         .await
     }
 
-    /// Removes a file from those that new deployments can name; running replicas keep what they have. Whether it was there.
-    /// Durable, with `entry` about it.
+    /// Makes a file unavailable to new deployments; running replicas keep it. Returns whether it existed, and records
+    /// `entry`. Durable.
     pub async fn remove_file(
         &self,
         project: ProjectId,
@@ -132,7 +127,7 @@ impl Store {
         .await
     }
 
-    /// The sealed contents of files, with kind and the name that they were sealed under.
+    /// Returns the sealed contents of files, with their IDs and kinds.
     pub async fn file_contents(
         &self,
         ids: BTreeSet<FileId>,
@@ -156,7 +151,7 @@ impl Store {
         .await
     }
 
-    /// Keeps the credential for a registry, in place of what was there. Durable, with `entry` about it.
+    /// Creates or replaces a registry credential and records `entry`. Durable.
     pub async fn put_registry(
         &self,
         credential: RegistryCredential,
@@ -182,8 +177,8 @@ impl Store {
             if is_new {
                 registry_grants::grant_default(db.conn, &credential.registry)?;
             }
-            let told = value!({ "username": credential.username });
-            audit::record(db, &entry.with(None, Some(told)))
+            let details = value!({ "username": credential.username });
+            audit::record(db, &entry.with(None, Some(details)))
         })
         .await
     }
@@ -193,7 +188,7 @@ impl Store {
         self.read(|reader| registries(&reader.conn)).await
     }
 
-    /// Removes the credential for a registry; whether it was there. Durable, with `entry` about it.
+    /// Deletes a registry credential and records `entry`. Returns whether it existed. Durable.
     pub async fn remove_registry(&self, registry: String, entry: AuditEntry) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let removed =
@@ -206,8 +201,8 @@ impl Store {
         .await
     }
 
-    /// Makes an empty project, so that secrets can be set before its first deployment. The project of that name if there
-    /// is one.
+    /// Creates an empty project, so that secrets can be set before its first deployment. Returns the existing project's
+    /// ID if the name is taken.
     pub async fn reserve_project(
         &self,
         id: ProjectId,

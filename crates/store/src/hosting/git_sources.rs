@@ -9,11 +9,10 @@ use crate::writer::Durability;
 /// A Git source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GitSourceRow {
-    /// Its name.
     pub name: String,
-    /// What an administrator set.
+    /// Settings from an admin.
     pub settings: String,
-    /// What the last sync found.
+    /// The result of the last sync.
     pub status: String,
     /// Its credentials.
     pub sealed: SealedSecret,
@@ -42,7 +41,7 @@ impl Store {
         .await
     }
 
-    /// Creates or replaces a source. Durable, with `entry` about it.
+    /// Creates or replaces a source and records `entry`. Durable.
     pub async fn put_git_source(&self, row: GitSourceRow, entry: AuditEntry) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             db.conn.execute(
@@ -72,7 +71,7 @@ impl Store {
         .await
     }
 
-    /// Removes a source; whether it was there. Durable, with `entry` about it.
+    /// Deletes a source and records `entry`. Returns whether it existed. Durable.
     pub async fn remove_git_source(&self, name: String, entry: AuditEntry) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let removed = db.conn.execute("DELETE FROM git_source WHERE name = ?1", [&name])? > 0;

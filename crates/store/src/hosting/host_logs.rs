@@ -1,4 +1,4 @@
-//! The last lines of hosts themselves (REQ-9): kept here, so that they can be read while a host is away.
+//! Each host's own recent log lines (REQ-9), stored so that they can be read while the host is offline.
 
 use std::collections::HashSet;
 
@@ -11,25 +11,25 @@ use crate::error::StoreError;
 use crate::store::Store;
 use crate::writer::Durability;
 
-/// How many lines of a host may be added.
+/// Rate limit state for a batch of host log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LinesAllowed {
-    /// So many that are new.
-    pub most: u32,
-    /// So many were left out before these.
+pub struct LogBudget {
+    /// Maximum number of new lines.
+    pub max_lines: u32,
+    /// Number of lines dropped before this batch.
     pub missed: u64,
 }
 
 impl Store {
-    /// Adds lines of a host and drops what is older than the last 500; how many were written. Of more new lines than are
-    /// allowed the last ones are, after a line that says how many are missing. May be lost in a crash.
+    /// Appends a host's log lines, keeps the last 500, and returns how many were written. Beyond the budget, only the
+    /// newest lines are written, after a marker with the number dropped. May be lost in a crash.
     pub async fn add_host_log(
         &self,
         id: HostId,
         lines: Vec<HostLogLine>,
-        allowed: LinesAllowed,
+        budget: LogBudget,
     ) -> Result<u32, StoreError> {
-        self.write(Durability::Behind, lines.len(), move |db| {
+        self.write(Durability::WriteBehind, lines.len(), move |db| {
             let last: i64 = db
                 .conn
                 .prepare_cached("SELECT coalesce(max(id), 0) FROM host_log WHERE host_id = ?1")?
@@ -41,16 +41,16 @@ impl Store {
                 .collect::<Result<_, _>>()?;
             let mut new = Vec::new();
             for line in &lines {
-                let text = json::text(line, "log line")?;
+                let text = json::encode(line, "log line")?;
                 if !known.contains(&text) {
                     new.push((line.ts_us, text));
                 }
             }
-            let surplus = new.len().saturating_sub(usize::try_from(allowed.most).unwrap_or(usize::MAX));
+            let surplus = new.len().saturating_sub(usize::try_from(budget.max_lines).unwrap_or(usize::MAX));
             new.drain(..surplus);
-            let missing = allowed.missed.saturating_add(surplus as u64);
+            let missing = budget.missed.saturating_add(surplus as u64);
             if let Some(at) = new.first().map(|(at, _)| *at).filter(|_| missing > 0) {
-                new.insert(0, (at, json::text(&dropped(at, missing), "log line")?));
+                new.insert(0, (at, json::encode(&dropped(at, missing), "log line")?));
             }
             let mut insert =
                 db.conn.prepare_cached("INSERT INTO host_log (host_id, id, line) VALUES (?1, ?2, ?3)")?;
@@ -80,7 +80,7 @@ impl Store {
     }
 }
 
-/// The line in the place of lines that are missing.
+/// Returns the marker line for dropped lines.
 fn dropped(at: u64, count: u64) -> HostLogLine {
     HostLogLine {
         ts_us: at,

@@ -1,4 +1,4 @@
-//! Hosts: who has joined, and what operators say about them.
+//! Joined hosts and their operator-set properties.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -21,38 +21,37 @@ pub(super) const COLUMNS: &str =
     "id, name, machine_id, instance_id, wg_public_key, mesh_ip, labels, facts, agent_version, mode,
     allowed_paths, adopting, generation, joined_at, last_seen, version, epoch";
 
-/// What an operator changes about a host. What is absent stays.
+/// A partial update of a host; `None` leaves a field unchanged.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostChange {
-    /// Another name.
     pub name: Option<String>,
-    /// These labels and no others.
+    /// Replaces all labels.
     pub labels: Option<Labels>,
-    /// Whether it gets anything new.
     pub mode: Option<HostMode>,
-    /// These paths and no others.
+    /// Replaces all allowed paths.
     pub allowed_paths: Option<Vec<String>>,
-    /// Whether it only adopts.
+    /// Whether it is in adopting mode, where it removes nothing.
     pub adopting: Option<bool>,
 }
 
-/// What keeps a host from being removed.
+/// Which resources block the removal of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unless {
-    /// Anything that is there.
-    Used,
-    /// What is meant to be there. What is to go from there does not count: of a host that is gone nobody hears when it has.
-    Meant,
-    /// Nothing.
-    Never,
+pub enum RemovalGuard {
+    /// Any replica or volume.
+    AnyResource,
+    /// Only desired ones. Those pending removal do not count, because a lost host never confirms it.
+    DesiredResource,
+    /// None: force the removal.
+    Force,
 }
 
-/// What became of a host that was to be removed.
+/// The result of removing a host.
 #[derive(Debug, Clone, PartialEq)]
 pub enum HostRemoved {
-    /// It is removed; its name, key, machine and addresses are free (R2). The projects that had something there.
+    /// The host was removed, freeing its name, key, machine ID and addresses (R2). Includes the projects that had
+    /// resources on it.
     Removed(Box<Host>, BTreeSet<ProjectId>),
-    /// These services or volumes are still there.
+    /// These services or volumes are still on the host.
     InUse(Vec<String>),
 }
 
@@ -76,7 +75,7 @@ impl Store {
         .await
     }
 
-    /// Changes what operators say about a host. Durable, with `entry` about it.
+    /// Updates a host and records `entry`. Durable.
     pub async fn change_host(
         &self,
         id: HostId,
@@ -99,26 +98,25 @@ impl Store {
                 "UPDATE host SET name = ?2, labels = ?3, mode = ?4, allowed_paths = ?5, adopting = ?6,
                  version = ?7 WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM host WHERE name = ?2 AND id <> ?1)",
             )?;
-            let labels = json::text(&after.labels, "label")?;
-            let paths = json::text(&after.allowed_paths, "path")?;
+            let labels = json::encode(&after.labels, "label")?;
+            let paths = json::encode(&after.allowed_paths, "path")?;
             let row = (id.as_str(), &after.name, labels, after.mode.as_str(), paths, after.adopting);
             let changed =
                 update.execute((row.0, row.1, row.2, row.3, row.4, row.5, signed(after.version)))?;
             if changed == 0 {
                 return Err(StoreError::Exists("a host with this name"));
             }
-            audit::record(db, &entry.with(Some(told(&before)), Some(told(&after))))?;
+            audit::record(db, &entry.with(Some(audit_state(&before)), Some(audit_state(&after))))?;
             Ok(after)
         })
         .await
     }
 
-    /// Removes a host with its tokens and what is known to be on it, unless something there stands in the way. Durable,
-    /// with `entry` about it.
+    /// Removes a host with its tokens and resource records, unless `guard` blocks it, and records `entry`. Durable.
     pub async fn remove_host(
         &self,
         id: HostId,
-        unless: Unless,
+        guard: RemovalGuard,
         entry: AuditEntry,
     ) -> Result<HostRemoved, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
@@ -130,9 +128,9 @@ impl Store {
                  JOIN project p ON p.id = v.project_id WHERE v.host_id = ?1 AND (?2 OR v.doomed = 0) ORDER BY 1",
             )?;
             let users: Vec<String> = statement
-                .query_map((id.as_str(), unless == Unless::Used), |row| row.get(0))?
+                .query_map((id.as_str(), guard == RemovalGuard::AnyResource), |row| row.get(0))?
                 .collect::<Result<_, _>>()?;
-            if !users.is_empty() && unless != Unless::Never {
+            if !users.is_empty() && guard != RemovalGuard::Force {
                 return Ok(HostRemoved::InUse(users));
             }
             let mut projects = BTreeSet::new();
@@ -150,15 +148,15 @@ impl Store {
                 db.conn.execute(&format!("DELETE FROM {table} WHERE host_id = ?1"), [id.as_str()])?;
             }
             db.conn.execute("DELETE FROM host WHERE id = ?1", [id.as_str()])?;
-            audit::record(db, &entry.with(Some(told(&host)), None))?;
+            audit::record(db, &entry.with(Some(audit_state(&host)), None))?;
             Ok(HostRemoved::Removed(Box::new(host), projects))
         })
         .await
     }
 
-    /// Notes when hosts were heard last. May be lost in a crash.
-    pub async fn hosts_seen(&self, seen: Vec<(HostId, UnixMillis)>) -> Result<(), StoreError> {
-        self.write(Durability::Behind, seen.len(), move |db| {
+    /// Records hosts' last contact times. May be lost in a crash.
+    pub async fn set_hosts_last_seen(&self, seen: Vec<(HostId, UnixMillis)>) -> Result<(), StoreError> {
+        self.write(Durability::WriteBehind, seen.len(), move |db| {
             let mut update = db.conn.prepare_cached("UPDATE host SET last_seen = ?2 WHERE id = ?1")?;
             for (id, at) in &seen {
                 update.execute((id.as_str(), at.0))?;
@@ -168,9 +166,9 @@ impl Store {
         .await
     }
 
-    /// Every host adopts from now on, in the history of this database: it is an older one than what hosts run (STATE-13,
-    /// R31).
-    pub async fn hosts_adopt(&self) -> Result<(), StoreError> {
+    /// Puts every host in adopting mode under this database's epoch, because the database is older than what the hosts
+    /// run (STATE-13, R31).
+    pub async fn set_all_hosts_adopting(&self) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, |db| {
             db.conn.execute("UPDATE host SET adopting = 1, epoch = NULL", [])?;
             Ok(())
@@ -178,9 +176,9 @@ impl Store {
         .await
     }
 
-    /// A host adopts from now on, in a history of its own that begins anew: it has applied a state that this database never
-    /// numbered (R26). Durable before the first state of that history is sent.
-    pub async fn host_adopts(&self, id: HostId, epoch: String) -> Result<(), StoreError> {
+    /// Puts a host in adopting mode under a new epoch of its own, because it applied a generation that this database
+    /// never issued (R26). Must be durable before the epoch's first state is sent.
+    pub async fn set_host_adopting(&self, id: HostId, epoch: String) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "UPDATE host SET adopting = 1, epoch = ?2, generation = 0 WHERE id = ?1";
             match db.conn.prepare_cached(sql)?.execute((id.as_str(), &epoch))? {
@@ -210,11 +208,11 @@ pub(super) fn insert(conn: &Connection, host: &Host) -> Result<(), StoreError> {
         host.instance_id,
         host.wg_public_key,
         host.mesh_ip.to_string(),
-        json::text(&host.labels, "label")?,
-        json::text(&host.facts, "fact")?,
+        json::encode(&host.labels, "label")?,
+        json::encode(&host.facts, "fact")?,
         host.agent_version,
         host.mode.as_str(),
-        json::text(&host.allowed_paths, "path")?,
+        json::encode(&host.allowed_paths, "path")?,
         host.adopting,
         signed(host.generation),
         host.joined_at.0,
@@ -246,8 +244,8 @@ pub(super) fn host(row: &Row<'_>) -> Result<Host, StoreError> {
     })
 }
 
-/// A host as the audit trail tells it.
-pub(super) fn told(host: &Host) -> Value {
+/// Returns a host's state for the audit log.
+pub(super) fn audit_state(host: &Host) -> Value {
     json!({
         "id": host.id.as_str(),
         "name": host.name,

@@ -1,4 +1,4 @@
-//! Where the image tags of each project pointed when they were last looked up.
+//! The latest registry lookup of each project's image tags.
 
 use host_proto::id::ProjectId;
 use model::UnixMillis;
@@ -18,7 +18,7 @@ impl Store {
                 let (digest, error): (Option<String>, Option<String>) = (row.get(1)?, row.get(2)?);
                 Ok(Check {
                     image: row.get(0)?,
-                    found: digest.ok_or(error.unwrap_or_default()),
+                    result: digest.ok_or(error.unwrap_or_default()),
                     at: UnixMillis(row.get(3)?),
                 })
             })
@@ -33,7 +33,7 @@ impl Store {
                        ON CONFLICT (project_id, image) DO UPDATE
                        SET digest = excluded.digest, error = excluded.error, checked_at = excluded.checked_at
                        WHERE excluded.checked_at >= image_check.checked_at";
-            let (digest, error) = (check.found.clone().ok(), check.found.clone().err());
+            let (digest, error) = (check.result.clone().ok(), check.result.clone().err());
             db.conn.execute(sql, (project.as_str(), &check.image, digest, error, check.at.0))?;
             Ok(())
         })

@@ -17,12 +17,10 @@ use crate::store::Store;
 use crate::value::millis;
 use crate::writer::Durability;
 
-/// All ingress state, read at one moment.
+/// A snapshot of all ingress state.
 #[derive(Debug, Clone)]
 pub struct IngressRows {
-    /// The settings.
     pub settings: Settings,
-    /// The domains.
     pub domains: Domains,
     /// The certificates, oldest first.
     pub certificates: Vec<Certificate>,
@@ -107,7 +105,7 @@ impl Store {
     }
 }
 
-/// Fails if another project claims one of this project's domains. `adds`: these may be its first.
+/// Fails if another project claims one of this project's domains. `adds` means that these may be its first.
 pub(super) fn claim(conn: &Connection, project: &ProjectId, adds: bool) -> Result<(), StoreError> {
     if !adds
         && !conn
@@ -132,10 +130,10 @@ fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
     match change {
         IngressWrite::Settings(settings) => conn.execute(
             "INSERT INTO setting (name, value) VALUES ('ingress', ?1) ON CONFLICT (name) DO UPDATE SET value = ?1",
-            [json::text(settings, "setting")?],
+            [json::encode(settings, "setting")?],
         )?,
         IngressWrite::AddDomain(service, domain) => {
-            let row = (&domain.name, &domain.path, service.id.as_str(), json::text(domain, "domain")?);
+            let row = (&domain.name, &domain.path, service.id.as_str(), json::encode(domain, "domain")?);
             conn.execute("INSERT INTO manual_domain VALUES (?1, ?2, ?3, ?4)", row)?;
             return claim(conn, &service.project_id, true);
         }
@@ -147,7 +145,7 @@ fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
             )?;
             conn.execute(
                 "INSERT INTO ingress_certificate VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
-                (it.id.as_str(), json::text(&it.names, "certificate")?, &it.chain_pem, &it.issuer, &it.acme_directory, it.not_before.0, it.not_after.0, it.created_at.0, it.sealed_as()),
+                (it.id.as_str(), json::encode(&it.names, "certificate")?, &it.chain_pem, &it.issuer, &it.acme_directory, it.not_before.0, it.not_after.0, it.created_at.0, it.sealed_as()),
             )?
         }
         IngressWrite::RemoveCertificate(id) => conn.execute(
@@ -168,7 +166,7 @@ fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
         }
         IngressWrite::Rules(it) => conn.execute(
             "INSERT INTO domain_rules VALUES (?1, ?2, ?3) ON CONFLICT (name, path) DO UPDATE SET spec = ?3",
-            (&it.name, &it.access.path, json::text(it, "access rules")?),
+            (&it.name, &it.access.path, json::encode(it, "access rules")?),
         )?,
         IngressWrite::DnsSecret(None, _) => conn.execute("DELETE FROM secret WHERE name = ?1", [DnsProvider::SEALED_AS])?,
         IngressWrite::DnsSecret(Some(it), now) => conn.execute(
@@ -197,7 +195,7 @@ fn all<T>(
 
 fn domains(conn: &Connection) -> Result<Domains, StoreError> {
     let project = |row: &Row<'_>| {
-        projects::rows_of(conn, &row.get::<_, String>(0)?)?.ok_or(StoreError::Corrupt("project"))
+        projects::load_without_secrets(conn, &row.get::<_, String>(0)?)?.ok_or(StoreError::Corrupt("project"))
     };
     let manual = |row: &Row<'_>| Ok((json::parsed(row, 0, "service id")?, json::read(row, 1, "domain")?));
     Ok(Domains {
@@ -224,7 +222,8 @@ fn certificate(row: &Row<'_>) -> Result<(Certificate, SealedSecret), StoreError>
 fn order(row: &Row<'_>) -> Result<Order, StoreError> {
     Ok(Order {
         name: row.get(0)?,
-        attempt: json::maybe_parsed(row, 1, "certificate id")?.zip(json::maybe_parsed(row, 2, "host id")?),
+        attempt: json::parsed_optional(row, 1, "certificate id")?
+            .zip(json::parsed_optional(row, 2, "host id")?),
         due_at: millis(row, 3)?,
         limited_until: millis(row, 4)?,
         ca_failures: row.get(5)?,

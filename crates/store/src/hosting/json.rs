@@ -1,4 +1,4 @@
-//! Documents and identifiers on their way into and out of columns.
+//! Helpers that encode and decode JSON and ID columns.
 
 use std::str::FromStr;
 
@@ -8,44 +8,44 @@ use serde::de::DeserializeOwned;
 use crate::error::StoreError;
 use crate::sql::Row;
 
-pub(super) fn text<T: Serialize>(value: &T, what: &'static str) -> Result<String, StoreError> {
-    serde_json::to_string(value).map_err(|_| StoreError::Corrupt(what))
+pub(super) fn encode<T: Serialize>(value: &T, label: &'static str) -> Result<String, StoreError> {
+    serde_json::to_string(value).map_err(|_| StoreError::Corrupt(label))
 }
 
 pub(super) fn read<T: DeserializeOwned>(
     row: &Row<'_>,
     column: usize,
-    what: &'static str,
+    label: &'static str,
 ) -> Result<T, StoreError> {
     let text: String = row.get(column)?;
-    serde_json::from_str(&text).map_err(|_| StoreError::Corrupt(what))
+    serde_json::from_str(&text).map_err(|_| StoreError::Corrupt(label))
 }
 
-pub(super) fn maybe<T: DeserializeOwned>(
+pub(super) fn read_optional<T: DeserializeOwned>(
     row: &Row<'_>,
     column: usize,
-    what: &'static str,
+    label: &'static str,
 ) -> Result<Option<T>, StoreError> {
     let text: Option<String> = row.get(column)?;
-    text.map(|text| serde_json::from_str(&text).map_err(|_| StoreError::Corrupt(what))).transpose()
+    text.map(|text| serde_json::from_str(&text).map_err(|_| StoreError::Corrupt(label))).transpose()
 }
 
-/// A text that is written as [`std::fmt::Display`] and read by [`FromStr`].
-pub(super) fn parsed<T: FromStr>(row: &Row<'_>, column: usize, what: &'static str) -> Result<T, StoreError> {
+/// Parses a text column with `FromStr`.
+pub(super) fn parsed<T: FromStr>(row: &Row<'_>, column: usize, label: &'static str) -> Result<T, StoreError> {
     let text: String = row.get(column)?;
-    text.parse().map_err(|_| StoreError::Corrupt(what))
+    text.parse().map_err(|_| StoreError::Corrupt(label))
 }
 
-pub(super) fn maybe_parsed<T: FromStr>(
+pub(super) fn parsed_optional<T: FromStr>(
     row: &Row<'_>,
     column: usize,
-    what: &'static str,
+    label: &'static str,
 ) -> Result<Option<T>, StoreError> {
     let text: Option<String> = row.get(column)?;
-    text.map(|text| text.parse().map_err(|_| StoreError::Corrupt(what))).transpose()
+    text.map(|text| text.parse().map_err(|_| StoreError::Corrupt(label))).transpose()
 }
 
-/// Every row of a statement, through a reader of rows that can fail in our words.
+/// Maps every row of a statement with a function that returns `StoreError`.
 pub(super) fn rows<T>(
     statement: &mut crate::sql::Statement<'_>,
     params: impl crate::sql::Params,
@@ -59,7 +59,7 @@ pub(super) fn rows<T>(
     Ok(all)
 }
 
-/// The first row of a statement.
+/// Maps the first row of a statement.
 pub(super) fn first<T>(
     statement: &mut crate::sql::Statement<'_>,
     params: impl crate::sql::Params,

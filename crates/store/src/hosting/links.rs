@@ -1,4 +1,4 @@
-//! Tokens and sessions of hosts: who may connect as which host, and what was agreed on last.
+//! Host tokens and sessions: authentication, and the state of the last handshake.
 
 use host_proto::id::HostId;
 use host_proto::message::{DockerFacts, Facts};
@@ -13,38 +13,33 @@ use crate::store::Store;
 use crate::value::{millis, signed};
 use crate::writer::Durability;
 
-/// A host that shows a good token.
+/// A host authenticated by a valid token.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HostLink {
-    /// The host.
     pub host: Host,
-    /// When its token was made: tokens are replaced at an age (TOKEN-1).
+    /// When its token was created; tokens are rotated by age (TOKEN-1).
     pub token_created_at: UnixMillis,
-    /// Which boot of it was connected last; empty: none.
+    /// Boot ID of its last session; empty if it never connected.
     pub boot_id: String,
     /// Hashes of its session secrets (R12).
     pub ratchet: Ratchet,
 }
 
-/// What a new session of a host leaves behind.
+/// The state stored for a host's new session.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HostSession {
-    /// Which host.
     pub host_id: HostId,
-    /// Which boot of it.
     pub boot_id: String,
     /// Hashes of its session secrets (R12).
     pub ratchet: Ratchet,
-    /// What it said about itself.
+    /// The facts that it reported.
     pub facts: Facts,
-    /// Its program.
     pub agent_version: String,
-    /// When.
     pub at: UnixMillis,
 }
 
 impl Store {
-    /// The host that a token belongs to, when the token is good now (CONNECT-8).
+    /// Returns the host that a token belongs to, if the token is valid at `now` (CONNECT-8).
     pub async fn host_of_token(
         &self,
         token: TokenHash,
@@ -69,8 +64,7 @@ impl Store {
         .await
     }
 
-    /// Adds the token that a host is offered: it works from now on, beside the old one, until the host says that it has
-    /// it (TOKEN-3). Durable.
+    /// Adds a token offered to a host. It is valid alongside the old one until the host confirms it (TOKEN-3). Durable.
     pub async fn offer_host_token(
         &self,
         id: HostId,
@@ -78,7 +72,7 @@ impl Store {
         now: UnixMillis,
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            // One that was offered before and never confirmed nobody has.
+            // Drop earlier offers that were never confirmed.
             db.conn.execute(
                 "DELETE FROM host_token WHERE host_id = ?1 AND confirmed_at IS NULL",
                 [id.as_str()],
@@ -92,8 +86,8 @@ impl Store {
         .await
     }
 
-    /// The host has its new token: the others end at `old_until` (TOKEN-2). Durable. A connection with a token that was
-    /// never confirmed confirms it.
+    /// Confirms a host's new token; its other tokens expire at `old_until` (TOKEN-2). Connecting with an unconfirmed
+    /// token also confirms it. Durable.
     pub async fn confirm_host_token(
         &self,
         id: HostId,
@@ -122,16 +116,17 @@ impl Store {
         .await
     }
 
-    /// A host has connected. Durable before it is answered: the session secret must be known after a crash (R12).
+    /// Records a host's new session. Durable before the response, because the session secret must survive a crash
+    /// (R12).
     pub async fn host_connected(&self, session: HostSession) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
-            let facts = json::text(&session.facts, "fact")?;
+            let facts = json::encode(&session.facts, "fact")?;
             let written = db.conn.execute(
                 "UPDATE host SET boot_id = ?2, ratchet = ?3, facts = ?4, agent_version = ?5, last_seen = ?6 WHERE id = ?1",
                 (
                     session.host_id.as_str(),
                     &session.boot_id,
-                    json::text(&session.ratchet, "session secret")?,
+                    json::encode(&session.ratchet, "session secret")?,
                     facts,
                     &session.agent_version,
                     session.at.0,
@@ -142,22 +137,22 @@ impl Store {
         .await
     }
 
-    /// The container engine of a host is this one now.
-    pub async fn host_engine(&self, id: HostId, engine: DockerFacts) -> Result<(), StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+    /// Updates a host's container engine facts.
+    pub async fn set_host_engine(&self, id: HostId, engine: DockerFacts) -> Result<(), StoreError> {
+        self.write(Durability::WriteBehind, 1, move |db| {
             let mut select = db.conn.prepare_cached("SELECT facts FROM host WHERE id = ?1")?;
             let facts = json::first(&mut select, [id.as_str()], |row| json::read(row, 0, "host facts"))?;
             let Some(serde_json::Value::Object(mut facts)) = facts else { return Ok(()) };
             facts.insert("docker".to_owned(), serde_json::json!(engine));
-            let facts = json::text(&facts, "host facts")?;
+            let facts = json::encode(&facts, "host facts")?;
             db.conn.execute("UPDATE host SET facts = ?2 WHERE id = ?1", (id.as_str(), facts))?;
             Ok(())
         })
         .await
     }
 
-    /// The next state of a host has this generation: higher than every one before, and than what the host has
-    /// (CONNECT-4). Durable before the state is sent.
+    /// Returns a host's next generation, which exceeds all earlier ones and `above`, the host's own (CONNECT-4).
+    /// Durable before the state is sent.
     pub async fn raise_generation(&self, id: HostId, above: u64) -> Result<u64, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql =

@@ -1,11 +1,10 @@
-//! What decisions and states need of hosts, each in one reading: hosts with what is on them, and all that the state of one
-//! host follows from.
+//! Snapshot reads of hosts: their load, for scheduling, and the inputs to one host's desired state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{HostId, ProjectId, VolumeId};
 use host_proto::inventory::Inventory;
-use model::hosting::{Host, NetworkPlace, ProjectWorld, RegistryCredential};
+use model::hosting::{Host, NetworkPlacement, ProjectSnapshot, RegistryCredential};
 use model::service::ServiceSpec;
 
 use super::{files, hosts, json, projects};
@@ -14,45 +13,42 @@ use crate::secrets::SealedSecret;
 use crate::sql::{Connection, Params, Row};
 use crate::store::Store;
 
-/// A host and what is on it.
+/// A host and the resources on it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct HostLoad {
-    /// The host.
     pub host: Host,
-    /// How many replicas of all projects it has.
+    /// Number of replicas across all projects.
     pub replicas: usize,
     /// The networks of all projects on it, each with the name under which it can be joined.
-    pub networks: Vec<(String, NetworkPlace)>,
-    /// Releases with ports that have replicas on it; empty when they were not asked for.
+    pub networks: Vec<(String, NetworkPlacement)>,
+    /// Releases that publish ports and have replicas on it; empty unless requested.
     pub ports: Vec<HostPorts>,
     /// Its named volumes and foreign containers, if it has reported them.
     pub inventory: Option<Inventory>,
 }
 
-/// The ports that a service has on a host.
+/// The ports that a service publishes on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPorts {
-    /// Whose.
     pub project_id: ProjectId,
     /// The service as `project/service`.
     pub service: String,
-    /// What it runs there.
+    /// The specification that it runs there.
     pub spec: ServiceSpec,
 }
 
-/// All that the state of a host follows from, beside the contents of files.
+/// The inputs to a host's desired state, except file contents.
 #[derive(Debug, Clone)]
 pub struct HostRows {
-    /// The host.
     pub host: Host,
-    /// Projects that have something on it.
-    pub projects: Vec<ProjectWorld>,
+    /// Projects with resources on it.
+    pub projects: Vec<ProjectSnapshot>,
     /// Every credential for a registry with its sealed password.
     pub registries: Vec<(RegistryCredential, SealedSecret)>,
 }
 
 impl Store {
-    /// Hosts with what is on them, by name: those of `among` that there are, or all. `ports`: with the ports in use.
+    /// Returns the load of the hosts in `among`, or of all hosts, sorted by name. `ports` includes the published ports.
     pub async fn host_loads(
         &self,
         among: Option<Vec<HostId>>,
@@ -61,17 +57,17 @@ impl Store {
         self.read_snapshot(move |reader| match among {
             None => loads(&reader.conn, "TRUE", [], ports),
             Some(ids) => {
-                let ids = json::text(&ids, "host id")?;
+                let ids = json::encode(&ids, "host id")?;
                 loads(&reader.conn, "{} IN (SELECT value FROM json_each(?1))", [&ids], ports)
             }
         })
         .await
     }
 
-    /// Those of these volumes that belong to a project, on whichever host.
+    /// Returns those of `ids` that belong to a project, on any host.
     pub async fn known_volumes(&self, ids: Vec<VolumeId>) -> Result<BTreeSet<VolumeId>, StoreError> {
         self.read_snapshot(move |reader| {
-            let ids = json::text(&ids, "volume id")?;
+            let ids = json::encode(&ids, "volume id")?;
             let sql = "SELECT id FROM volume_place WHERE id IN (SELECT value FROM json_each(?1))";
             let row = |row: &Row<'_>| json::parsed(row, 0, "volume id");
             let known = json::rows(&mut reader.conn.prepare_cached(sql)?, [&ids], row)?;
@@ -80,7 +76,7 @@ impl Store {
         .await
     }
 
-    /// All that the state of a host follows from.
+    /// Returns the inputs to a host's desired state.
     pub async fn host_rows(&self, id: HostId) -> Result<Option<HostRows>, StoreError> {
         let vault = self.vault();
         self.read_snapshot(move |reader| {
@@ -92,17 +88,17 @@ impl Store {
     }
 }
 
-/// `which`: a condition on the column with the host's identifier, which it calls `{}`.
+/// `condition` is SQL in which `{}` stands for the host ID column.
 pub(super) fn loads<P: Params + Copy>(
     conn: &Connection,
-    which: &str,
+    condition: &str,
     params: P,
     ports: bool,
 ) -> Result<Vec<HostLoad>, StoreError> {
     let columns = hosts::COLUMNS;
-    let sql = format!("SELECT {columns} FROM host WHERE {} ORDER BY name", which.replace("{}", "id"));
+    let sql = format!("SELECT {columns} FROM host WHERE {} ORDER BY name", condition.replace("{}", "id"));
     let found = json::rows(&mut conn.prepare_cached(&sql)?, params, hosts::host)?;
-    let on_host = which.replace("{}", "host_id");
+    let on_host = condition.replace("{}", "host_id");
     let sql = format!(
         "SELECT id, name, networks, volumes, created_at, version FROM project
          WHERE id IN (SELECT project_id FROM network_place WHERE {on_host})"
@@ -113,16 +109,19 @@ pub(super) fn loads<P: Params + Copy>(
         "SELECT id, project_id, host_id, spec, subnet FROM network_place WHERE {on_host} ORDER BY id"
     );
     let mut networks: BTreeMap<HostId, Vec<_>> = BTreeMap::new();
-    for place in json::rows(&mut conn.prepare_cached(&sql)?, params, projects::network)? {
-        let owner = owners.get(&place.project_id).ok_or(StoreError::Corrupt("network"))?;
-        networks.entry(place.host_id.clone()).or_default().push((place.global_name(owner), place));
+    for placement in json::rows(&mut conn.prepare_cached(&sql)?, params, projects::network)? {
+        let owner = owners.get(&placement.project_id).ok_or(StoreError::Corrupt("network"))?;
+        networks
+            .entry(placement.host_id.clone())
+            .or_default()
+            .push((placement.global_name(owner), placement));
     }
     let sql = format!("SELECT host_id, inventory FROM host_inventory WHERE {on_host}");
     let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "host id")?, json::read(row, 1, "inventory")?));
     let mut inventories =
         BTreeMap::<HostId, Inventory>::from_iter(json::rows(&mut conn.prepare_cached(&sql)?, params, row)?);
-    let which = which.replace("{}", "r.host_id");
-    let sql = format!("SELECT host_id, count(*) FROM replica r WHERE {which} GROUP BY host_id");
+    let condition = condition.replace("{}", "r.host_id");
+    let sql = format!("SELECT host_id, count(*) FROM replica r WHERE {condition} GROUP BY host_id");
     let count = |row: &Row<'_>| {
         let count = usize::try_from(row.get::<_, i64>(1)?).unwrap_or(0);
         Ok((json::parsed::<HostId>(row, 0, "host id")?, count))
@@ -136,18 +135,18 @@ pub(super) fn loads<P: Params + Copy>(
              JOIN service s ON s.id = r.service_id JOIN project p ON p.id = r.project_id
              JOIN service_release l ON l.id = r.release_id
              WHERE r.phase IN ('preparing', 'starting', 'serving') AND json_extract(l.spec, '$.ports') IS NOT NULL
-             AND r.job IS NULL AND {which}"
+             AND r.job IS NULL AND {condition}"
         );
         let row = |row: &Row<'_>| {
-            let its = HostPorts {
+            let host_ports = HostPorts {
                 project_id: json::parsed(row, 1, "project id")?,
                 service: row.get(2)?,
                 spec: projects::spec(row, 3)?,
             };
-            Ok((json::parsed::<HostId>(row, 0, "host id")?, its))
+            Ok((json::parsed::<HostId>(row, 0, "host id")?, host_ports))
         };
-        for (host, its) in json::rows(&mut conn.prepare_cached(&sql)?, params, row)? {
-            used.entry(host).or_default().push(its);
+        for (host, host_ports) in json::rows(&mut conn.prepare_cached(&sql)?, params, row)? {
+            used.entry(host).or_default().push(host_ports);
         }
     }
     let load = |host: Host| HostLoad {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use host_proto::id::{HostId, NetworkId};
-use model::hosting::{MeshHost, MeshSettings, NetworkPlace, Segment, Subnet};
+use model::hosting::{MeshHost, MeshSettings, NetworkPlacement, Segment, Subnet};
 
 use super::json;
 use super::loads::loads;
@@ -23,14 +23,14 @@ impl Store {
                 |row: &Row<'_>| Ok((json::parsed(row, 0, "network id")?, json::parsed(row, 1, "subnet")?));
             let aliases: BTreeMap<NetworkId, Subnet> =
                 json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)?.into_iter().collect();
-            let segment = |(name, place): (String, NetworkPlace)| Segment {
+            let segment = |(name, network): (String, NetworkPlacement)| Segment {
                 name,
-                alias: aliases.get(&place.id).copied(),
-                place,
+                alias: aliases.get(&network.id).copied(),
+                network,
             };
             let sql = "SELECT mesh_observed_ip, mesh_settings FROM host ORDER BY name";
             let row = |row: &Row<'_>| {
-                Ok((json::maybe_parsed(row, 0, "address")?, json::read(row, 1, "mesh settings")?))
+                Ok((json::parsed_optional(row, 0, "address")?, json::read(row, 1, "mesh settings")?))
             };
             let columns = json::rows(&mut reader.conn.prepare_cached(sql)?, [], row)?;
             let hosts = loads(&reader.conn, "TRUE", [], false)?.into_iter().zip(columns);
@@ -70,7 +70,7 @@ impl Store {
         .await
     }
 
-    /// Replaces a host's overrides. Durable, with `entry` about it.
+    /// Replaces a host's overrides and records `entry`. Durable.
     pub async fn set_mesh_settings(
         &self,
         id: HostId,
@@ -81,7 +81,7 @@ impl Store {
             let mut select = db.conn.prepare_cached("SELECT mesh_settings FROM host WHERE id = ?1")?;
             let before = json::first(&mut select, [id.as_str()], |row| json::read(row, 0, "mesh settings"))?;
             let before = before.ok_or(StoreError::Missing("host"))?;
-            let text = json::text(&settings, "mesh settings")?;
+            let text = json::encode(&settings, "mesh settings")?;
             db.conn.execute("UPDATE host SET mesh_settings = ?2 WHERE id = ?1", (id.as_str(), text))?;
             record(db, &entry.with(Some(before), serde_json::to_value(settings).ok()))
         })

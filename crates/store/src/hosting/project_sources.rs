@@ -1,4 +1,4 @@
-//! What projects were deployed from, and their variables. Both are sealed in the database.
+//! The sources that projects were deployed from, and their variables. Both are sealed in the database.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ impl std::fmt::Debug for NewSource {
 pub struct StoredSource {
     /// The deployment that it started.
     pub deployment: Option<DeploymentId>,
-    /// If false, `text` is only the Compose files, as older versions kept them.
+    /// If false, `text` holds only the Compose files (legacy format).
     pub complete: bool,
     /// The document.
     pub text: String,
@@ -48,13 +48,9 @@ pub struct StoredSource {
 
 /// A project variable.
 pub struct Variable {
-    /// Its name.
     pub name: String,
-    /// Its value.
     pub value: String,
-    /// Who set it.
     pub updated_by: String,
-    /// When.
     pub updated_at: UnixMillis,
 }
 
@@ -83,8 +79,8 @@ impl Store {
                     text: vault.open(&format!("project-source/{project}"), row, 2)?,
                 })
             };
-            let which = if deployment.is_some() { OF_DEPLOYMENT } else { CURRENT };
-            let sql = format!("SELECT s.deployment_id, s.complete, s.key_id, s.ciphertext {which}");
+            let clause = if deployment.is_some() { OF_DEPLOYMENT } else { CURRENT };
+            let sql = format!("SELECT s.deployment_id, s.complete, s.key_id, s.ciphertext {clause}");
             let mut select = reader.conn.prepare_cached(&sql)?;
             match deployment {
                 Some(id) => json::first(&mut select, (project.as_str(), id.0), row),
@@ -120,7 +116,7 @@ impl Store {
         .await
     }
 
-    /// Sets and removes variables of a project. Durable, with `entry` about it.
+    /// Sets and removes a project's variables and records `entry`. Durable.
     pub async fn change_project_variables(
         &self,
         project: ProjectId,
@@ -203,6 +199,6 @@ fn change(
     if set.is_empty() && removed.is_empty() {
         return Ok(());
     }
-    let told = value!({ "set": set, "removed": removed });
-    audit::record(db, &AuditEntry { action: "project.set-variables", ..entry.with(None, Some(told)) })
+    let details = value!({ "set": set, "removed": removed });
+    audit::record(db, &AuditEntry { action: "project.set-variables", ..entry.with(None, Some(details)) })
 }

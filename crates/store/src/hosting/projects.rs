@@ -1,13 +1,13 @@
-//! Projects as they are: everything of one that decisions look at, in one reading.
+//! Reads projects, releases and deployments. A project is loaded as one consistent snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use host_proto::id::{FileId, HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId};
 use model::hosting::{
     Deployment, DeploymentId, DeploymentItem, DeploymentState, FileKind, ItemOutcome, JobContainer,
-    NetworkPlace, Phase, Project, ProjectWorld, Release, Replica, Service, VolumePlace,
+    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service, VolumePlacement,
 };
-use model::service::{NetworkSpec, ServiceSpec, Shared};
+use model::service::{NetworkSpec, ServiceSpec, SharedResources};
 
 use super::json;
 use super::sealed::Vault;
@@ -26,20 +26,19 @@ impl Store {
         .await
     }
 
-    /// The project of a name or identifier with all that belongs to it.
-    pub async fn project(&self, key: impl Into<String>) -> Result<Option<ProjectWorld>, StoreError> {
+    /// Returns the snapshot of a project by name or ID.
+    pub async fn project(&self, key: impl Into<String>) -> Result<Option<ProjectSnapshot>, StoreError> {
         let (key, vault) = (key.into(), self.vault());
-        self.read_snapshot(move |reader| world(&reader.conn, &key, Some(&vault))).await
+        self.read_snapshot(move |reader| load_snapshot(&reader.conn, &key, Some(&vault))).await
     }
 
-    /// Projects that have something on a host.
-    pub async fn projects_on(&self, host: HostId) -> Result<Vec<ProjectWorld>, StoreError> {
+    /// Returns the projects with resources on a host.
+    pub async fn projects_on(&self, host: HostId) -> Result<Vec<ProjectSnapshot>, StoreError> {
         let vault = self.vault();
         self.read_snapshot(move |reader| on_host(&reader.conn, &host, &vault)).await
     }
 
-    /// Projects with a deployment that is not over, or with replicas that are not where they should be: what a server
-    /// looks at when it starts.
+    /// Returns the IDs of all projects, which a server reconciles at startup.
     pub async fn project_ids(&self) -> Result<Vec<ProjectId>, StoreError> {
         self.read(|reader| {
             let sql = "SELECT id FROM project ORDER BY id";
@@ -63,9 +62,10 @@ impl Store {
                 let sql = "SELECT project_id FROM service WHERE id = ?1";
                 let row = |row: &Row<'_>| Ok(row.get::<_, String>(0)?);
                 let project = json::first(&mut reader.conn.prepare_cached(sql)?, [service.as_str()], row)?;
-                let world = project.map(|id| rows_of(&reader.conn, &id)).transpose()?.flatten();
-                if let Some(ProjectWorld { project, networks, volumes, .. }) = world {
-                    found.iter_mut().for_each(|it| recall(it, &project, &networks, &volumes));
+                let snapshot =
+                    project.map(|id| load_without_secrets(&reader.conn, &id)).transpose()?.flatten();
+                if let Some(ProjectSnapshot { project, networks, volumes, .. }) = snapshot {
+                    found.iter_mut().for_each(|it| backfill_shared(it, &project, &networks, &volumes));
                 }
             }
             Ok(found)
@@ -73,7 +73,7 @@ impl Store {
         .await
     }
 
-    /// The releases of a service that a deployment brought to its end: those that worked once.
+    /// Returns the releases of a service that were deployed successfully.
     pub async fn good_releases(&self, service: ServiceId) -> Result<BTreeSet<ReleaseId>, StoreError> {
         self.read_snapshot(move |reader| {
             let sql = "SELECT DISTINCT i.to_release FROM deployment_item i JOIN deployment d ON d.id = i.deployment_id
@@ -85,8 +85,8 @@ impl Store {
         .await
     }
 
-    /// Which release each release of a service took the place of when it was deployed first; one that took nobody's is left
-    /// out.
+    /// Maps each release of a service to the one it replaced when first deployed. Releases that replaced none are
+    /// omitted.
     pub async fn replaced_releases(
         &self,
         service: ServiceId,
@@ -96,17 +96,17 @@ impl Store {
                        WHERE service_id = ?1 AND to_release IS NOT NULL ORDER BY deployment_id DESC";
             let row = |row: &Row<'_>| {
                 let to: ReleaseId = json::parsed(row, 0, "release id")?;
-                Ok((to, json::maybe_parsed::<ReleaseId>(row, 1, "release id")?))
+                Ok((to, json::parsed_optional::<ReleaseId>(row, 1, "release id")?))
             };
             let pairs = json::rows(&mut reader.conn.prepare_cached(sql)?, [service.as_str()], row)?;
-            // The oldest deployment to a release comes last, and wins: later ones went back to it.
+            // A release's oldest deployment comes last and wins; later ones are rollbacks to it.
             let first: BTreeMap<ReleaseId, Option<ReleaseId>> = pairs.into_iter().collect();
             Ok(first.into_iter().filter_map(|(to, from)| Some((to, from?))).collect())
         })
         .await
     }
 
-    /// The newest deployments of a project, or of all; before this number.
+    /// Returns the deployments of one or all projects with an ID below `before`, newest first.
     pub async fn deployments(
         &self,
         project: Option<ProjectId>,
@@ -116,7 +116,7 @@ impl Store {
         self.deployments_in(None, project, before, limit).await
     }
 
-    /// The same within a scope.
+    /// Like `deployments`, within a scope.
     pub async fn deployments_in(
         &self,
         scope: Option<&model::Scope>,
@@ -124,13 +124,13 @@ impl Store {
         before: i64,
         limit: u32,
     ) -> Result<Vec<Deployment>, StoreError> {
-        let own = scope.map(|it| crate::sql::scopes::named("p.name", "", &it.projects));
-        let own = own
+        let in_scope = scope.map(|it| crate::sql::scopes::name_condition("p.name", "", &it.projects));
+        let in_scope = in_scope
             .map(|it| format!("AND project_id IN (SELECT p.id FROM project p WHERE {it})"))
             .unwrap_or_default();
         self.read_snapshot(move |reader| {
             let sql = format!(
-                "SELECT {DEPLOYMENT} FROM deployment WHERE (project_id = ?1 OR ?1 IS NULL) AND id < ?2 {own}
+                "SELECT {DEPLOYMENT} FROM deployment WHERE (project_id = ?1 OR ?1 IS NULL) AND id < ?2 {in_scope}
                  ORDER BY id DESC LIMIT ?3"
             );
             let key = project.as_ref().map(ProjectId::as_str);
@@ -140,7 +140,6 @@ impl Store {
         .await
     }
 
-    /// A deployment.
     pub async fn deployment(&self, id: DeploymentId) -> Result<Option<Deployment>, StoreError> {
         self.read_snapshot(move |reader| {
             let sql = format!("SELECT {DEPLOYMENT} FROM deployment WHERE id = ?1");
@@ -162,23 +161,30 @@ pub(super) fn on_host(
     conn: &Connection,
     host: &HostId,
     vault: &Vault,
-) -> Result<Vec<ProjectWorld>, StoreError> {
+) -> Result<Vec<ProjectSnapshot>, StoreError> {
     let sql = "SELECT project_id FROM replica WHERE host_id = ?1
                UNION SELECT project_id FROM network_place WHERE host_id = ?1
                UNION SELECT project_id FROM volume_place WHERE host_id = ?1
                UNION SELECT project_id FROM adoption WHERE host_id = ?1";
     let ids: Vec<String> =
         json::rows(&mut conn.prepare_cached(sql)?, [host.as_str()], |row| Ok(row.get(0)?))?;
-    let rows = ids.iter().map(|id| world(conn, id, Some(vault)));
+    let rows = ids.iter().map(|id| load_snapshot(conn, id, Some(vault)));
     Ok(rows.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
 }
 
-/// A project whose releases lack their sealed parts: environment, commands, labels, health check and jobs.
-pub(super) fn rows_of(conn: &Connection, key: &str) -> Result<Option<ProjectWorld>, StoreError> {
-    world(conn, key, None)
+/// Loads a project without its releases' sealed parts: environment, commands, labels, health check and jobs.
+pub(super) fn load_without_secrets(
+    conn: &Connection,
+    key: &str,
+) -> Result<Option<ProjectSnapshot>, StoreError> {
+    load_snapshot(conn, key, None)
 }
 
-fn world(conn: &Connection, key: &str, vault: Option<&Vault>) -> Result<Option<ProjectWorld>, StoreError> {
+fn load_snapshot(
+    conn: &Connection,
+    key: &str,
+    vault: Option<&Vault>,
+) -> Result<Option<ProjectSnapshot>, StoreError> {
     let sql =
         "SELECT id, name, networks, volumes, created_at, version FROM project WHERE id = ?1 OR name = ?1";
     let Some(project) = json::first(&mut conn.prepare_cached(sql)?, [key], project)? else { return Ok(None) };
@@ -188,7 +194,7 @@ fn world(conn: &Connection, key: &str, vault: Option<&Vault>) -> Result<Option<P
     let services = json::rows(&mut conn.prepare_cached(sql)?, [id], service)?;
     let sql = format!("SELECT {REPLICA}, job FROM replica WHERE project_id = ?1 ORDER BY id");
     let (mut replicas, mut jobs) = (Vec::new(), Vec::new());
-    let row = |row: &Row<'_>| Ok((replica(row)?, json::maybe(row, 11, "job")?));
+    let row = |row: &Row<'_>| Ok((replica(row)?, json::read_optional(row, 11, "job")?));
     for (replica, job) in json::rows(&mut conn.prepare_cached(&sql)?, [id], row)? {
         match job {
             Some((task_id, command)) => jobs.push(JobContainer { task_id, command, replica }),
@@ -206,21 +212,21 @@ fn world(conn: &Connection, key: &str, vault: Option<&Vault>) -> Result<Option<P
     );
     let deployment = json::first(&mut conn.prepare_cached(&sql)?, [id], deployment)?;
     let deployment = deployment.map(|it| with_items(conn, it)).transpose()?;
-    let mut wanted: BTreeSet<&ReleaseId> = services.iter().filter_map(|it| it.current.as_ref()).collect();
-    wanted.extend(replicas.iter().chain(jobs.iter().map(|it| &it.replica)).map(|it| &it.release_id));
+    let mut referenced: BTreeSet<&ReleaseId> = services.iter().filter_map(|it| it.current.as_ref()).collect();
+    referenced.extend(replicas.iter().chain(jobs.iter().map(|it| &it.replica)).map(|it| &it.release_id));
     let items = deployment.iter().flat_map(|it| &it.items);
-    wanted.extend(items.flat_map(|it| it.from.iter().chain(&it.to)));
+    referenced.extend(items.flat_map(|it| it.from.iter().chain(&it.to)));
     let sql = format!("SELECT {RELEASE} FROM service_release WHERE id = ?1");
     let mut statement = conn.prepare_cached(&sql)?;
     let mut releases = BTreeMap::new();
-    for id in wanted {
+    for id in referenced {
         if let Some(mut release) = json::first(&mut statement, [id.as_str()], |row| release(row, vault))? {
-            recall(&mut release, &project, &networks, &volumes);
+            backfill_shared(&mut release, &project, &networks, &volumes);
             releases.insert(id.clone(), release);
         }
     }
     let adoption = super::adoption::get(conn, id)?;
-    Ok(Some(ProjectWorld {
+    Ok(Some(ProjectSnapshot {
         project,
         services,
         releases,
@@ -233,9 +239,14 @@ fn world(conn: &Connection, key: &str, vault: Option<&Vault>) -> Result<Option<P
     }))
 }
 
-/// A release of before they kept what their networks and volumes are: what its project says of those, or where they have a
-/// place. Of a network with two places the one that is closed counts.
-fn recall(release: &mut Release, project: &Project, networks: &[NetworkPlace], volumes: &[VolumePlace]) {
+/// Fills in the network and volume definitions of a legacy release, from its project or else from existing placements.
+/// If a network has several placements, the internal one wins.
+fn backfill_shared(
+    release: &mut Release,
+    project: &Project,
+    networks: &[NetworkPlacement],
+    volumes: &[VolumePlacement],
+) {
     let ServiceSpec { shared, container, .. } = &mut release.spec;
     if !shared.is_unknown() {
         return;
@@ -244,14 +255,14 @@ fn recall(release: &mut Release, project: &Project, networks: &[NetworkPlace], v
     placed.sort_by_key(|it| !it.internal);
     let networks: Vec<NetworkSpec> = project.networks.iter().cloned().chain(placed).collect();
     let volumes = project.volumes.iter().chain(volumes.iter().map(|it| &it.spec)).cloned();
-    *shared = Shared::of(container, &networks, &volumes.collect::<Vec<_>>());
+    *shared = SharedResources::of(container, &networks, &volumes.collect::<Vec<_>>());
 }
 
-/// Writes down for the releases of a project that are spoken of what they did not keep, before the project says otherwise.
-pub(super) fn keep_shared(conn: &Connection, world: &ProjectWorld) -> Result<(), StoreError> {
+/// Persists the backfilled definitions of a project's referenced releases, before the project's own definitions change.
+pub(super) fn persist_shared(conn: &Connection, snapshot: &ProjectSnapshot) -> Result<(), StoreError> {
     let sql = "UPDATE service_release SET spec = ?2 WHERE id = ?1 AND json_extract(spec, '$.shared') IS NULL";
     let mut update = conn.prepare_cached(sql)?;
-    for release in world.releases.values() {
+    for release in snapshot.releases.values() {
         let spec = release.spec.to_json().map_err(|_| StoreError::Corrupt("release"))?;
         update.execute((release.id.as_str(), spec))?;
     }
@@ -282,7 +293,7 @@ fn service(row: &Row<'_>) -> Result<Service, StoreError> {
         id: json::parsed(row, 0, "service id")?,
         project_id: json::parsed(row, 1, "project id")?,
         name: row.get(2)?,
-        current: json::maybe_parsed(row, 3, "release id")?,
+        current: json::parsed_optional(row, 3, "release id")?,
         created_at: millis(row, 4)?,
     })
 }
@@ -329,13 +340,13 @@ fn replica(row: &Row<'_>) -> Result<Replica, StoreError> {
         phase_since: millis(row, 6)?,
         addresses: addresses.into_iter().map(address).collect(),
         created_at: millis(row, 8)?,
-        report: json::maybe(row, 9, "replica report")?,
+        report: json::read_optional(row, 9, "replica report")?,
         reported_since: optional_millis(row, 10)?,
     })
 }
 
-pub(super) fn network(row: &Row<'_>) -> Result<NetworkPlace, StoreError> {
-    Ok(NetworkPlace {
+pub(super) fn network(row: &Row<'_>) -> Result<NetworkPlacement, StoreError> {
+    Ok(NetworkPlacement {
         id: json::parsed(row, 0, "network id")?,
         project_id: json::parsed(row, 1, "project id")?,
         host_id: json::parsed(row, 2, "host id")?,
@@ -344,13 +355,13 @@ pub(super) fn network(row: &Row<'_>) -> Result<NetworkPlace, StoreError> {
     })
 }
 
-fn volume(row: &Row<'_>) -> Result<VolumePlace, StoreError> {
-    Ok(VolumePlace {
+fn volume(row: &Row<'_>) -> Result<VolumePlacement, StoreError> {
+    Ok(VolumePlacement {
         id: json::parsed(row, 0, "volume id")?,
         project_id: json::parsed(row, 1, "project id")?,
         host_id: json::parsed(row, 2, "host id")?,
         spec: json::read(row, 3, "volume")?,
-        doomed: row.get(4)?,
+        pending_deletion: row.get(4)?,
         created_at: millis(row, 5)?,
     })
 }
@@ -381,9 +392,9 @@ fn item(row: &Row<'_>) -> Result<DeploymentItem, StoreError> {
     Ok(DeploymentItem {
         service_id: json::parsed(row, 0, "service id")?,
         service_name: row.get(5)?,
-        from: json::maybe_parsed(row, 1, "release id")?,
-        to: json::maybe_parsed(row, 2, "release id")?,
+        from: json::parsed_optional(row, 1, "release id")?,
+        to: json::parsed_optional(row, 2, "release id")?,
         outcome,
-        canary: json::maybe(row, 6, "canary")?.unwrap_or_default(),
+        canary: json::read_optional(row, 6, "canary")?.unwrap_or_default(),
     })
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::UnixMillis;
 use model::service::image::DEFAULT_REGISTRY;
 
-pub use catalog::{Catalog, CatalogManifest, Garbage, ImageUse, Keep, ManifestKey};
+pub use catalog::{Catalog, CatalogManifest, Garbage, ImageUse, ManifestKey, RetentionPolicy};
 
 use super::{json, projects};
 use crate::audit::{self, AuditEntry};
@@ -22,7 +22,6 @@ use crate::writer::Durability;
 pub struct Manifest {
     /// `sha256:…` of the content.
     pub digest: String,
-    /// Its media type.
     pub media_type: String,
     /// The JSON.
     pub content: Vec<u8>,
@@ -31,11 +30,9 @@ pub struct Manifest {
 /// A manifest to store.
 #[derive(Debug, Clone)]
 pub struct ManifestPush {
-    /// The repository.
     pub repository: String,
     /// The tag to point at it.
     pub tag: Option<String>,
-    /// The manifest.
     pub manifest: Manifest,
     /// Digests and sizes of what it refers to.
     pub children: Vec<(String, u64)>,
@@ -45,10 +42,10 @@ pub struct ManifestPush {
     pub by_host: bool,
 }
 
-/// Why a manifest was not stored.
+/// Why a manifest was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PushRefusal {
-    /// Nothing has this digest and the size that the manifest states.
+    /// No blob or manifest has this digest and the stated size.
     Missing(String),
     /// A host tried to move a tag that a user pushed.
     UserTag,
@@ -78,7 +75,8 @@ impl Store {
         .await
     }
 
-    /// Like [`Self::has_layer`], and counts it as just uploaded, so that it outlasts a push that skips it.
+    /// Like `has_layer`, but also marks the layer as just uploaded, so that it survives garbage collection during a
+    /// push that skips it.
     pub async fn touch_layer(&self, digest: String, now: UnixMillis) -> Result<bool, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             Ok(db
@@ -89,7 +87,7 @@ impl Store {
         .await
     }
 
-    /// Counts an image as just pushed. Returns whether it exists.
+    /// Marks an image as just pushed. Returns whether it exists.
     pub async fn touch_image(
         &self,
         repository: String,
@@ -136,7 +134,7 @@ impl Store {
                     repository,
                     digest,
                     media_type,
-                    json::text(&children, "manifest")?,
+                    json::encode(&children, "manifest")?,
                     content,
                     &entry.actor.name,
                     entry.at.0,
@@ -210,7 +208,8 @@ impl Store {
         self.read_snapshot(|reader| catalog(&reader.conn)).await
     }
 
-    /// Deletes a tag, or a manifest with its tags. Returns what needs it, in which case nothing is deleted. Durable.
+    /// Deletes a tag, or a manifest with its tags. If releases or indexes use it, returns them and deletes nothing.
+    /// Durable.
     pub async fn delete_image(
         &self,
         repository: String,
@@ -245,8 +244,13 @@ impl Store {
         .await
     }
 
-    /// Deletes what nothing needs, deciding in the same transaction. The blob store then deletes the files. Durable.
-    pub async fn prune_registry(&self, keep: Keep, entry: AuditEntry) -> Result<Garbage, StoreError> {
+    /// Finds and deletes unreferenced manifests and blobs in one transaction. The blob store then deletes the files.
+    /// Durable.
+    pub async fn prune_registry(
+        &self,
+        keep: RetentionPolicy,
+        entry: AuditEntry,
+    ) -> Result<Garbage, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let garbage = catalog(db.conn)?.garbage(keep);
             for (repository, digest) in &garbage.manifests {

@@ -33,7 +33,7 @@ impl Store {
         self.read_registry_grants(None).await
     }
 
-    /// The same for decisions about one host, without reading the others.
+    /// Like `registry_grants`, for decisions about one host only.
     pub async fn registry_grants_for(&self, host: HostId) -> Result<RegistryGrants, StoreError> {
         self.read_registry_grants(Some(host)).await
     }
@@ -106,7 +106,8 @@ pub(super) fn grant_default(conn: &Connection, registry: &str) -> Result<(), Sto
     Ok(())
 }
 
-/// Records whose token a machine joined with. One that an operator puts in a host's place loses that host's grants.
+/// Records whether a machine joined with an admin's token. A machine that replaces a host with an operator's token
+/// loses that host's grants.
 pub(super) fn record_join(conn: &Connection, host: &HostId, created_by: &str) -> Result<(), StoreError> {
     let sql = "SELECT 1 FROM account a WHERE a.role = 'admin' AND (a.name = ?1 OR a.name IN (
                    SELECT created_by FROM api_token WHERE role = 'admin' AND label || '#' || id = ?1))";

@@ -1,5 +1,5 @@
-//! Releases keep the parts that variables end up in sealed, beside a specification without them that SQL can query.
-//! The store seals and opens through a [`Cipher`] and never has the key.
+//! Seals the parts of a release that may contain variable values, and stores the rest as a specification that SQL can
+//! query. The store encrypts through a `Cipher` and never holds the key.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -20,7 +20,7 @@ use crate::writer::Durability;
 pub trait Cipher: Send + Sync {
     /// `None` if encryption fails.
     fn seal(&self, name: &str, text: &[u8]) -> Option<SealedSecret>;
-    /// `None` for another key, another name or a damaged text.
+    /// `None` for a wrong key or name, or corrupt ciphertext.
     fn open(&self, name: &str, sealed: &SealedSecret) -> Option<Vec<u8>>;
 }
 
@@ -43,7 +43,8 @@ impl Vault {
         bytes.and_then(|it| String::from_utf8(it).ok()).ok_or(StoreError::Corrupt("encrypted project value"))
     }
 
-    /// Takes the private parts out of a specification. Without a cipher they stay, until [`Store::seal_projects`].
+    /// Moves the private parts out of a specification and seals them. Without a cipher they stay in place until
+    /// `Store::seal_projects`.
     pub(super) fn seal_release(
         &self,
         id: &ReleaseId,
@@ -61,7 +62,7 @@ impl Vault {
             health: container.health.take(),
             jobs: take(&mut spec.jobs),
         };
-        let sealed = self.seal(&format!("release/{id}"), &json::text(&private, "release")?)?;
+        let sealed = self.seal(&format!("release/{id}"), &json::encode(&private, "release")?)?;
         Ok((Some(sealed.key_id), Some(sealed.ciphertext)))
     }
 
@@ -80,8 +81,13 @@ impl Vault {
         let Private { env, entrypoint, command, labels, health, jobs } =
             serde_json::from_str(&text).map_err(|_| StoreError::Corrupt("release"))?;
         let container = &mut spec.container;
-        (container.env, container.entrypoint, container.command) = (env, entrypoint, command);
-        (container.labels, container.health, spec.jobs) = (labels, health, jobs);
+        container.env = env;
+        container.entrypoint = entrypoint;
+        container.command = command;
+        container.labels = labels;
+        container.health = health;
+        spec.jobs = jobs;
+
         Ok(())
     }
 }
@@ -97,8 +103,8 @@ struct Private {
 }
 
 impl Store {
-    /// Gives the store its cipher and seals the releases and files that older versions stored as plain text. Hashes
-    /// are kept, so no container is replaced. Only the leader calls this: no older server is left then.
+    /// Sets the store's cipher and seals any releases and files stored as plain text by older versions. Hashes are
+    /// preserved, so no container is replaced. Only the leader calls this, when no older server remains.
     pub async fn seal_projects(&self, cipher: impl Cipher + 'static) -> Result<(), StoreError> {
         self.vault().0.get_or_init(|| Box::new(cipher));
         while self.read(|reader| is_any_plain(&reader.conn)).await? {
@@ -110,7 +116,7 @@ impl Store {
                     Connection::Postgres(_) => Ok(()),
                 };
                 erase(true)?;
-                let sealed = seal_some(db.conn, &vault);
+                let sealed = seal_batch(db.conn, &vault);
                 erase(false)?;
                 sealed
             })
@@ -127,14 +133,14 @@ fn is_any_plain(conn: &Connection) -> Result<bool, StoreError> {
     Ok(conn.prepare_cached(PLAIN_RELEASES)?.exists([])? || conn.prepare_cached(PLAIN_FILES)?.exists([])?)
 }
 
-fn seal_some(conn: &Connection, vault: &Vault) -> Result<(), StoreError> {
+fn seal_batch(conn: &Connection, vault: &Vault) -> Result<(), StoreError> {
     let row = |row: &Row<'_>| Ok((projects::spec(row, 0)?, json::parsed::<ReleaseId>(row, 1, "release id")?));
     let releases = json::rows(&mut conn.prepare_cached(PLAIN_RELEASES)?, [], row)?;
     for (mut spec, id) in releases {
         let (key_id, ciphertext) = vault.seal_release(&id, &mut spec)?;
         conn.execute(
             "UPDATE service_release SET spec = ?2, key_id = ?3, ciphertext = ?4 WHERE id = ?1",
-            (id.as_str(), json::text(&spec, "release")?, key_id, ciphertext),
+            (id.as_str(), json::encode(&spec, "release")?, key_id, ciphertext),
         )?;
     }
     let row =

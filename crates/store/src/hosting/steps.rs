@@ -1,4 +1,4 @@
-//! What was decided about a project is written: all of a step or nothing. And what hosts report of replicas.
+//! Writes scheduler steps atomically, and stores hosts' replica reports.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -6,7 +6,9 @@ use std::net::Ipv4Addr;
 use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId, VolumeId};
 use host_proto::report::ReplicaReport;
 use model::UnixMillis;
-use model::hosting::{DeploymentId, DeploymentState, ItemOutcome, NetworkPlace, Phase, Replica, VolumePlace};
+use model::hosting::{
+    DeploymentId, DeploymentState, ItemOutcome, NetworkPlacement, Phase, Replica, VolumePlacement,
+};
 
 use super::json;
 use crate::audit::{AuditEntry, record};
@@ -16,55 +18,53 @@ use crate::version::Expected;
 use crate::webhooks::{self, Event, EventKind};
 use crate::writer::{Db, Durability};
 
-/// Something that was decided about a project.
+/// One change to a project.
 #[derive(Debug, Clone)]
 pub enum ProjectWrite {
-    /// A network got a place.
-    Network(NetworkPlace),
-    /// A network gives up its place.
-    Leave(NetworkId),
-    /// A volume got a place, or another claim.
-    Volume(VolumePlace),
-    /// A replica is to be.
-    Add(Box<Replica>),
-    /// A job run gets its container.
+    /// Creates or updates a network placement.
+    PutNetwork(NetworkPlacement),
+    /// Removes a network placement.
+    RemoveNetwork(NetworkId),
+    /// Creates a volume placement or updates its claims.
+    PutVolume(VolumePlacement),
+    /// Creates a replica.
+    AddReplica(Box<Replica>),
+    /// Creates the container of a job run.
     AddJob(Box<model::hosting::JobContainer>),
-    /// A job run changes.
+    /// Changes a job run.
     Task(super::tasks::TaskWrite),
-    /// A replica goes on.
+    /// Advances a replica's phase.
     Phase(ReplicaId, Phase),
-    /// A replica is another release's as well.
-    Adopt(ReplicaId, ReleaseId),
-    /// A release is pinned to an image, by scope and digest, unless it has a pin in that scope.
+    /// Moves a replica to another release that has the same container.
+    SetRelease(ReplicaId, ReleaseId),
+    /// Pins a release to an image, by scope and digest, unless it has a pin in that scope.
     PinImage(ReleaseId, String, String),
-    /// A replica is gone.
-    Forget(ReplicaId),
-    /// A service of a deployment got somewhere, or did not.
+    /// Deletes a replica's record.
+    DeleteReplica(ReplicaId),
+    /// Sets a service's outcome in a deployment.
     Item(DeploymentId, ServiceId, ItemOutcome),
-    /// A service's canary advances.
+    /// Updates a service's canary stages.
     Canary(DeploymentId, ServiceId, Vec<model::service::canary::Stage>),
-    /// A deployment goes on.
+    /// Sets a deployment's state and reason.
     Deployment(DeploymentId, DeploymentState, Option<String>),
-    /// A volume is to go with all that is in it; [`Store::volumes_gone`] forgets it once it is.
-    Doom(VolumeId),
-    /// A volume on a dead host is given up. Its data is not deleted.
-    Abandon(VolumeId),
-    /// The project's adoption is recorded, updated or forgotten.
+    /// Marks a volume and its data for deletion. `Store::confirm_volumes_deleted` removes the record afterwards.
+    MarkVolumeForDeletion(VolumeId),
+    /// Drops the record of a volume on a dead host. Its data is not deleted.
+    AbandonVolume(VolumeId),
+    /// Sets or clears the project's adoption.
     Adoption(Option<model::hosting::Adoption>),
 }
 
-/// What a host says of a replica.
+/// A replica report with its timestamp.
 #[derive(Debug, Clone)]
-pub struct Reported {
-    /// What it says.
+pub struct TimedReport {
     pub report: ReplicaReport,
-    /// Since when state and health are so.
+    /// When the state and health last changed.
     pub since: UnixMillis,
 }
 
 impl Store {
-    /// Writes what was decided about a project, and what stands in the audit trail of it, unless it was changed meanwhile.
-    /// Durable.
+    /// Applies writes and audit entries to a project, unless its version changed. Durable.
     pub async fn write_steps(
         &self,
         project: ProjectId,
@@ -85,21 +85,21 @@ impl Store {
         .await
     }
 
-    /// Writes what a host says of its replicas, and answers whose they are. Those that another host has are left out. May
-    /// be lost in a crash: hosts say it again.
+    /// Stores a host's replica reports and returns the affected projects. Replicas of other hosts are ignored. May be
+    /// lost in a crash: hosts report again.
     pub async fn report_replicas(
         &self,
         host: HostId,
-        reports: Vec<Reported>,
+        reports: Vec<TimedReport>,
     ) -> Result<BTreeSet<ProjectId>, StoreError> {
-        self.write(Durability::Behind, reports.len(), move |db| {
+        self.write(Durability::WriteBehind, reports.len(), move |db| {
             let mut update = db.conn.prepare_cached(
                 "UPDATE replica SET report = ?3, reported_since = ?4 WHERE id = ?1 AND host_id = ?2
                  RETURNING project_id",
             )?;
             let mut projects = BTreeSet::new();
-            for Reported { report, since } in &reports {
-                let text = json::text(report, "replica report")?;
+            for TimedReport { report, since } in &reports {
+                let text = json::encode(report, "replica report")?;
                 let row = (report.replica_id.as_str(), host.as_str(), text, since.0);
                 projects.extend(json::first(&mut update, row, |row| json::parsed(row, 0, "project id"))?);
             }
@@ -108,18 +108,18 @@ impl Store {
         .await
     }
 
-    /// Replicas of which a host has no container any more and should have none: they are forgotten. Whose they were.
-    pub async fn replicas_gone(
+    /// Deletes the records of replicas whose containers a host has removed as requested. Returns the affected projects.
+    pub async fn confirm_replicas_removed(
         &self,
         host: HostId,
-        gone: Vec<ReplicaId>,
+        ids: Vec<ReplicaId>,
     ) -> Result<BTreeSet<ProjectId>, StoreError> {
-        self.write(Durability::Durable, gone.len(), move |db| {
+        self.write(Durability::Durable, ids.len(), move |db| {
             let mut delete = db.conn.prepare_cached(
                 "DELETE FROM replica WHERE id = ?1 AND host_id = ?2 AND phase = 'removing' RETURNING project_id",
             )?;
             let mut projects = BTreeSet::new();
-            for id in &gone {
+            for id in &ids {
                 let row = (id.as_str(), host.as_str());
                 projects.extend(json::first(&mut delete, row, |row| json::parsed(row, 0, "project id"))?);
             }
@@ -128,19 +128,19 @@ impl Store {
         .await
     }
 
-    /// Volumes that a host was told to delete and does not have any more: they are forgotten. Whose they were. One that is
-    /// not to go stays, whatever is said of it.
-    pub async fn volumes_gone(
+    /// Deletes the records of volumes that a host has deleted as requested. Returns the affected projects. Volumes not
+    /// marked for deletion are kept.
+    pub async fn confirm_volumes_deleted(
         &self,
         host: HostId,
-        gone: Vec<VolumeId>,
+        ids: Vec<VolumeId>,
     ) -> Result<BTreeSet<ProjectId>, StoreError> {
-        self.write(Durability::Durable, gone.len(), move |db| {
+        self.write(Durability::Durable, ids.len(), move |db| {
             let mut delete = db.conn.prepare_cached(
                 "DELETE FROM volume_place WHERE id = ?1 AND host_id = ?2 AND doomed = 1 RETURNING project_id",
             )?;
             let mut projects = BTreeSet::new();
-            for id in &gone {
+            for id in &ids {
                 let row = (id.as_str(), host.as_str());
                 projects.extend(json::first(&mut delete, row, |row| json::parsed(row, 0, "project id"))?);
             }
@@ -149,7 +149,7 @@ impl Store {
         .await
     }
 
-    /// The replicas that are meant to be on a host, with their phases.
+    /// Returns the replicas assigned to a host, with their phases.
     pub async fn replicas_on(&self, host: HostId) -> Result<Vec<(ReplicaId, Phase)>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT id, phase FROM replica WHERE host_id = ?1";
@@ -163,11 +163,11 @@ impl Store {
         .await
     }
 
-    /// The address that was given last on a network.
+    /// Returns the last address allocated on a network.
     pub async fn last_address(&self, network: NetworkId) -> Result<Option<Ipv4Addr>, StoreError> {
         self.read(move |reader| {
             let sql = "SELECT last_ip FROM network_place WHERE id = ?1";
-            let row = |row: &crate::sql::Row<'_>| json::maybe_parsed(row, 0, "address");
+            let row = |row: &crate::sql::Row<'_>| json::parsed_optional(row, 0, "address");
             Ok(json::first(&mut reader.conn.prepare_cached(sql)?, [network.as_str()], row)?.flatten())
         })
         .await
@@ -178,7 +178,7 @@ pub(super) fn outcome(outcome: &ItemOutcome) -> (&'static str, Option<&str>) {
     match outcome {
         ItemOutcome::Waiting => ("waiting", None),
         ItemOutcome::Done => ("done", None),
-        ItemOutcome::Failed(why) => ("failed", Some(why)),
+        ItemOutcome::Failed(reason) => ("failed", Some(reason)),
     }
 }
 
@@ -189,15 +189,15 @@ pub(super) fn apply(
     now: UnixMillis,
 ) -> Result<(), StoreError> {
     match write {
-        ProjectWrite::Network(place) => insert_network(db, place)?,
-        ProjectWrite::Leave(id) => {
+        ProjectWrite::PutNetwork(placement) => insert_network(db, placement)?,
+        ProjectWrite::RemoveNetwork(id) => {
             db.conn.prepare_cached("DELETE FROM network_place WHERE id = ?1")?.execute([id.as_str()])?;
         }
-        ProjectWrite::Volume(place) => insert_volume(db, place)?,
-        ProjectWrite::Add(replica) => insert_replica(db, project, replica)?,
+        ProjectWrite::PutVolume(placement) => insert_volume(db, placement)?,
+        ProjectWrite::AddReplica(replica) => insert_replica(db, project, replica)?,
         ProjectWrite::AddJob(job) => {
             insert_replica(db, project, &job.replica)?;
-            let row = (json::text(&(&job.task_id, &job.command), "job")?, job.replica.id.as_str());
+            let row = (json::encode(&(&job.task_id, &job.command), "job")?, job.replica.id.as_str());
             db.conn.execute("UPDATE replica SET job = $1 WHERE id = $2", row)?;
         }
         ProjectWrite::Task(write) => super::tasks::apply(db, write, now)?,
@@ -205,29 +205,29 @@ pub(super) fn apply(
             let sql = "UPDATE replica SET phase = ?2, phase_since = ?3 WHERE id = ?1";
             db.conn.prepare_cached(sql)?.execute((id.as_str(), phase.as_str(), now.0))?;
         }
-        ProjectWrite::Adopt(id, release) => {
+        ProjectWrite::SetRelease(id, release) => {
             let sql = "UPDATE replica SET release_id = ?2 WHERE id = ?1";
             db.conn.prepare_cached(sql)?.execute((id.as_str(), release.as_str()))?;
         }
         ProjectWrite::PinImage(id, scope, digest) => pin_image(db, id, scope, digest)?,
-        ProjectWrite::Forget(id) => {
+        ProjectWrite::DeleteReplica(id) => {
             db.conn.prepare_cached("DELETE FROM replica WHERE id = ?1")?.execute([id.as_str()])?;
         }
         ProjectWrite::Item(deployment, service, result) => {
-            let (word, reason) = outcome(result);
+            let (status, reason) = outcome(result);
             let sql = "UPDATE deployment_item SET outcome = ?3, reason = ?4 WHERE deployment_id = ?1 AND service_id = ?2";
-            db.conn.prepare_cached(sql)?.execute((deployment.0, service.as_str(), word, reason))?;
+            db.conn.prepare_cached(sql)?.execute((deployment.0, service.as_str(), status, reason))?;
         }
         ProjectWrite::Canary(deployment, service, stages) => {
             let sql = "UPDATE deployment_item SET canary = ?3 WHERE deployment_id = ?1 AND service_id = ?2";
-            db.conn.execute(sql, (deployment.0, service.as_str(), json::text(stages, "canary")?))?;
+            db.conn.execute(sql, (deployment.0, service.as_str(), json::encode(stages, "canary")?))?;
         }
         ProjectWrite::Deployment(id, state, reason) => advance(db, *id, *state, reason.as_deref(), now)?,
-        ProjectWrite::Abandon(id) => {
+        ProjectWrite::AbandonVolume(id) => {
             db.conn.execute("DELETE FROM volume_place WHERE id = $1", [id.as_str()])?;
         }
         ProjectWrite::Adoption(adoption) => super::adoption::put(db.conn, project, adoption.as_ref())?,
-        ProjectWrite::Doom(id) => {
+        ProjectWrite::MarkVolumeForDeletion(id) => {
             let sql = "UPDATE volume_place SET doomed = 1 WHERE id = ?1";
             db.conn.prepare_cached(sql)?.execute([id.as_str()])?;
         }
@@ -245,7 +245,7 @@ fn advance(
     if state == DeploymentState::RollingBack {
         raise_failure(db, id, reason.unwrap_or_default(), now)?;
     }
-    let finished = state.is_over().then_some(now.0);
+    let finished = state.is_finished().then_some(now.0);
     let sql =
         "UPDATE deployment SET state = ?2, reason = coalesce(?3, reason), finished_at = ?4 WHERE id = ?1";
     db.conn.prepare_cached(sql)?.execute((id.0, state.as_str(), reason, finished))?;
@@ -258,8 +258,8 @@ fn advance(
             )?
             .execute([id.0])?;
     }
-    if state.is_over() {
-        // Services of which nothing is left and nothing is wanted; their releases go with them.
+    if state.is_finished() {
+        // Delete removed services that have no replicas left; their releases cascade.
         db.conn
             .prepare_cached(
                 "DELETE FROM service WHERE current IS NULL
@@ -284,29 +284,29 @@ fn raise_failure(db: &Db<'_>, id: DeploymentId, reason: &str, now: UnixMillis) -
     webhooks::raise(db, &Event { kind: EventKind::DeploymentFailed, text, data }, now)
 }
 
-fn insert_network(db: &Db<'_>, place: &NetworkPlace) -> Result<(), StoreError> {
+fn insert_network(db: &Db<'_>, placement: &NetworkPlacement) -> Result<(), StoreError> {
     let sql = "INSERT INTO network_place (id, project_id, host_id, spec, subnet) VALUES (?1, ?2, ?3, ?4, ?5)
                ON CONFLICT (id) DO UPDATE SET spec = excluded.spec";
     db.conn.prepare_cached(sql)?.execute((
-        place.id.as_str(),
-        place.project_id.as_str(),
-        place.host_id.as_str(),
-        json::text(&place.spec, "network")?,
-        place.subnet.to_string(),
+        placement.id.as_str(),
+        placement.project_id.as_str(),
+        placement.host_id.as_str(),
+        json::encode(&placement.spec, "network")?,
+        placement.subnet.to_string(),
     ))?;
     Ok(())
 }
 
-fn insert_volume(db: &Db<'_>, place: &VolumePlace) -> Result<(), StoreError> {
+fn insert_volume(db: &Db<'_>, placement: &VolumePlacement) -> Result<(), StoreError> {
     let sql = "INSERT INTO volume_place (id, project_id, host_id, spec, doomed, created_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
                ON CONFLICT (id) DO UPDATE SET spec = excluded.spec";
     db.conn.prepare_cached(sql)?.execute((
-        place.id.as_str(),
-        place.project_id.as_str(),
-        place.host_id.as_str(),
-        json::text(&place.spec, "volume")?,
-        place.doomed,
-        place.created_at.0,
+        placement.id.as_str(),
+        placement.project_id.as_str(),
+        placement.host_id.as_str(),
+        json::encode(&placement.spec, "volume")?,
+        placement.pending_deletion,
+        placement.created_at.0,
     ))?;
     Ok(())
 }
@@ -328,7 +328,7 @@ fn insert_replica(db: &Db<'_>, project: &ProjectId, replica: &Replica) -> Result
             replica.number,
             replica.phase.as_str(),
             replica.phase_since.0,
-            json::text(&addresses, "address")?,
+            json::encode(&addresses, "address")?,
             replica.created_at.0,
         ))?;
     for address in &replica.addresses {
@@ -347,7 +347,7 @@ fn pin_image(db: &Db<'_>, id: &ReleaseId, scope: &str, digest: &str) -> Result<(
     spec.image_pins.entry(scope.to_owned()).or_insert_with(|| digest.to_owned());
     db.conn.execute(
         "UPDATE service_release SET spec = $1 WHERE id = $2",
-        (json::text(&spec, "release")?, id.as_str()),
+        (json::encode(&spec, "release")?, id.as_str()),
     )?;
     Ok(())
 }

@@ -19,10 +19,10 @@ use crate::writer::{Db, Durability};
 const COLUMNS: &str =
     "id, kind, project, service, name, host_id, details, cancelling, created_by, created_at,
     started_at, finished_at, outcome, log_size";
-/// How many finished tasks are kept for each job, volume or built service.
-const HISTORY: i64 = 30;
-/// A read of a log stops after the piece that crosses this size.
-const LOG_READ: usize = 1 << 20;
+/// Number of finished tasks retained per job, volume or built service.
+const MAX_HISTORY: i64 = 30;
+/// A log read stops after the chunk that crosses this size.
+const MAX_LOG_READ: usize = 1 << 20;
 
 /// A change to tasks.
 #[derive(Debug, Clone)]
@@ -31,15 +31,15 @@ pub enum TaskWrite {
     Create(Box<Task>),
     /// The host of a task may download these blobs while it runs.
     Blobs(TaskId, Vec<String>),
-    /// A task gets its host.
+    /// Assigns a task to a host.
     Place(TaskId, HostId),
     /// A queued task starts, with the sealed request for its host.
     Start(TaskId, SealedSecret),
-    /// A task is to be cancelled.
+    /// Requests cancellation.
     Cancel(TaskId),
     /// A task ends, unless it has already.
     Finish(TaskId, Outcome),
-    /// A service's cron job, by name, has been evaluated until now for this schedule.
+    /// Records that a service's cron job was evaluated up to now, by job name and schedule.
     Checked(ServiceId, String, String),
     /// A service no longer has this cron job.
     Unscheduled(ServiceId, String),
@@ -58,7 +58,7 @@ pub struct TaskFilter {
     pub service: Option<String>,
     /// See [`Task::name`].
     pub name: Option<String>,
-    /// Only older ones.
+    /// Only those with a lower ID.
     pub before: Option<String>,
     /// Only those that have not ended.
     pub unfinished: bool,
@@ -84,7 +84,6 @@ impl Store {
         .await
     }
 
-    /// A task.
     pub async fn task(&self, id: TaskId) -> Result<Option<Task>, StoreError> {
         self.read(move |reader| {
             let sql = format!("SELECT {COLUMNS} FROM task WHERE id = $1");
@@ -101,7 +100,8 @@ impl Store {
             let mut conditions = vec!["TRUE".to_owned()];
             conditions.extend((!kinds.is_empty()).then(|| format!("kind IN ({})", kinds.join(", "))));
             conditions.extend(unfinished.then(|| "finished_at IS NULL".to_owned()));
-            conditions.extend(scope.map(|it| crate::sql::scopes::named("project", "", &it.projects)));
+            conditions
+                .extend(scope.map(|it| crate::sql::scopes::name_condition("project", "", &it.projects)));
             let mut values = Vec::new();
             for (test, value) in
                 [("project =", project), ("service =", service), ("name =", name), ("id <", before)]
@@ -128,10 +128,10 @@ impl Store {
         .await
     }
 
-    /// Appends what is new of a piece of log, if the task runs on this host and there is no gap. Returns whether it
-    /// did. May be lost in a crash: the host then sends it again.
+    /// Appends the new part of a log chunk, if the task runs on this host and there is no gap. Returns whether it did.
+    /// May be lost in a crash: the host then sends it again.
     pub async fn append_task_log(&self, host: HostId, log: TaskLog) -> Result<bool, StoreError> {
-        self.write(Durability::Behind, 1, move |db| {
+        self.write(Durability::WriteBehind, 1, move |db| {
             let sql = "SELECT log_size FROM task WHERE id = $1 AND host_id = $2 AND finished_at IS NULL";
             let key = (log.id.as_str(), host.as_str());
             let size = json::first(&mut db.conn.prepare_cached(sql)?, key, |row| Ok(unsigned(row.get(0)?)))?;
@@ -157,7 +157,7 @@ impl Store {
                        ORDER BY start";
             let mut statement = reader.conn.prepare_cached(sql)?;
             let (mut rows, mut log) = (statement.query((id.as_str(), signed(offset)))?, Vec::new());
-            while let Some(row) = rows.next()?.filter(|_| log.len() < LOG_READ) {
+            while let Some(row) = rows.next()?.filter(|_| log.len() < MAX_LOG_READ) {
                 let skip =
                     usize::try_from(offset.saturating_sub(unsigned(row.get(0)?))).unwrap_or(usize::MAX);
                 log.extend(row.get::<_, Vec<u8>>(1)?.into_iter().skip(skip));
@@ -192,7 +192,7 @@ impl Store {
     /// Deletes tasks that ended before a time.
     pub async fn expire_tasks(&self, before: UnixMillis) -> Result<usize, StoreError> {
         let sql = "DELETE FROM task WHERE finished_at < $1";
-        self.write(Durability::Behind, 1, move |db| Ok(db.conn.execute(sql, [before.0])?)).await
+        self.write(Durability::WriteBehind, 1, move |db| Ok(db.conn.execute(sql, [before.0])?)).await
     }
 }
 
@@ -251,26 +251,26 @@ fn insert(db: &Db<'_>, task: &Task) -> Result<(), StoreError> {
         &task.service,
         &task.name,
         task.host_id.as_ref().map(HostId::as_str),
-        json::text(&task.details, "task")?,
+        json::encode(&task.details, "task")?,
         &task.created_by,
         task.created_at.0,
     ))?;
     Ok(())
 }
 
-/// Skipped runs have a history of their own, so that they do not push out the run that they waited for.
+/// Skipped runs have a separate history, so that they do not evict the run that they overlapped.
 fn finish(db: &Db<'_>, id: &TaskId, outcome: &Outcome, now: UnixMillis) -> Result<(), StoreError> {
     let sql =
         "UPDATE task SET finished_at = $1, outcome = $2, cancelling = FALSE, key_id = NULL, request = NULL
                WHERE id = $3 AND finished_at IS NULL";
-    db.conn.execute(sql, (now.0, json::text(outcome, "task")?, id.as_str()))?;
+    db.conn.execute(sql, (now.0, json::encode(outcome, "task")?, id.as_str()))?;
     db.conn.execute("DELETE FROM task_blob WHERE task_id = $1", [id.as_str()])?;
     let sql = "DELETE FROM task WHERE id IN (
                    SELECT t.id FROM task t JOIN task this ON this.id = $1 AND t.project = this.project
                    AND t.service = this.service AND t.kind = this.kind AND (t.name = this.name OR t.kind = 'build')
                    AND (t.started_at IS NULL) = (this.started_at IS NULL)
                    WHERE t.finished_at IS NOT NULL ORDER BY t.finished_at DESC, t.id DESC LIMIT 1000 OFFSET $2)";
-    db.conn.execute(sql, (id.as_str(), HISTORY))?;
+    db.conn.execute(sql, (id.as_str(), MAX_HISTORY))?;
     Ok(())
 }
 
@@ -281,14 +281,14 @@ fn task(row: &Row<'_>) -> Result<Task, StoreError> {
         project: row.get(2)?,
         service: row.get(3)?,
         name: row.get(4)?,
-        host_id: json::maybe_parsed(row, 5, "host id")?,
+        host_id: json::parsed_optional(row, 5, "host id")?,
         details: json::read(row, 6, "task")?,
         cancelling: row.get(7)?,
         created_by: row.get(8)?,
         created_at: millis(row, 9)?,
         started_at: optional_millis(row, 10)?,
         finished_at: optional_millis(row, 11)?,
-        outcome: json::maybe(row, 12, "task")?,
+        outcome: json::read_optional(row, 12, "task")?,
         log_size: unsigned(row.get(13)?),
     })
 }

@@ -17,26 +17,22 @@ const COLUMNS: &str = "id, plan, cancelled, created_by, created_at, finished_at"
 /// An upgrade of several hosts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Upgrade {
-    /// Its number.
     pub id: u64,
-    /// What it does, and how far it is.
     pub plan: Plan,
     /// No further host is started.
     pub cancelled: bool,
-    /// Who started it.
     pub created_by: String,
-    /// When.
     pub created_at: UnixMillis,
-    /// When its last host ended.
+    /// When its last host finished.
     pub finished_at: Option<UnixMillis>,
 }
 
-/// What an upgrade does, and how far it is.
+/// An upgrade's settings and progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// One per architecture.
     pub binaries: Vec<Binary>,
-    /// The most hosts in one wave.
+    /// Maximum number of hosts per wave.
     pub batch_size: u32,
     /// How long a new agent has to connect.
     pub timeout_seconds: u32,
@@ -47,9 +43,7 @@ pub struct Plan {
 /// A signed binary.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binary {
-    /// Its architecture.
     pub arch: String,
-    /// Its hash.
     pub sha256: String,
     /// Its size in bytes.
     pub size: u64,
@@ -60,17 +54,14 @@ pub struct Binary {
 /// One host in an upgrade.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostProgress {
-    /// Which host.
     pub id: HostId,
     /// Its name when the upgrade started.
     pub name: String,
-    /// Its architecture.
     pub arch: String,
-    /// How far it is.
     pub state: HostState,
     /// Its wave, from 1.
     pub wave: Option<u32>,
-    /// Roughly when it last answered, in Unix milliseconds.
+    /// Approximate time of its last response, in Unix milliseconds.
     pub heard_at: i64,
     /// The agent's version when the upgrade started.
     pub from_version: String,
@@ -80,7 +71,7 @@ pub struct HostProgress {
     pub reason: Option<String>,
 }
 
-/// How far a host is.
+/// A host's progress in an upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HostState {
@@ -120,7 +111,7 @@ impl Store {
         .await
     }
 
-    /// Forgets older binaries, unless an upgrade is running. Returns how many.
+    /// Deletes the records of older binaries, unless an upgrade is running. Returns the count.
     pub async fn expire_agent_binaries(&self, before: UnixMillis) -> Result<usize, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "DELETE FROM agent_binary WHERE uploaded_at < $1
@@ -130,7 +121,7 @@ impl Store {
         .await
     }
 
-    /// Starts an upgrade and returns its number; `None` while another is running. Durable.
+    /// Starts an upgrade and returns its ID; `None` while another is running. Durable.
     pub async fn begin_upgrade(&self, plan: Plan, entry: AuditEntry) -> Result<Option<u64>, StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "SELECT coalesce(max(id), 0) + 1, count(*) - count(finished_at) FROM host_upgrade";
@@ -139,14 +130,14 @@ impl Store {
                 return Ok(None);
             }
             let sql = "INSERT INTO host_upgrade (id, plan, cancelled, created_by, created_at) VALUES ($1, $2, FALSE, $3, $4)";
-            db.conn.prepare_cached(sql)?.execute((id, json::text(&plan, "upgrade")?, &entry.actor.name, entry.at.0))?;
-            audit::record(db, &entry.about(format!("host-upgrade/{id}")))?;
+            db.conn.prepare_cached(sql)?.execute((id, json::encode(&plan, "upgrade")?, &entry.actor.name, entry.at.0))?;
+            audit::record(db, &entry.with_object(format!("host-upgrade/{id}")))?;
             Ok(Some(unsigned(id)))
         })
         .await
     }
 
-    /// Stores an upgrade's progress. It ends with `end`, its last audit entry. Durable.
+    /// Stores an upgrade's progress. `end` finishes it, with that audit entry. Durable.
     pub async fn update_upgrade(
         &self,
         id: u64,
@@ -155,7 +146,7 @@ impl Store {
     ) -> Result<(), StoreError> {
         self.write(Durability::Durable, 1, move |db| {
             let sql = "UPDATE host_upgrade SET plan = $1, finished_at = $2 WHERE id = $3";
-            let values = (json::text(&plan, "upgrade")?, end.as_ref().map(|entry| entry.at.0), signed(id));
+            let values = (json::encode(&plan, "upgrade")?, end.as_ref().map(|entry| entry.at.0), signed(id));
             db.conn.prepare_cached(sql)?.execute(values)?;
             end.iter().try_for_each(|entry| audit::record(db, entry))
         })
@@ -175,7 +166,7 @@ impl Store {
         .await
     }
 
-    /// The upgrades up to a number, newest first. Only the newest can be running.
+    /// Returns the upgrades up to an ID, newest first. Only the newest can be running.
     pub async fn upgrades(&self, up_to: Option<u64>, limit: u32) -> Result<Vec<Upgrade>, StoreError> {
         self.read(move |reader| {
             let sql = format!("SELECT {COLUMNS} FROM host_upgrade WHERE id <= $1 ORDER BY id DESC LIMIT $2");

@@ -1,7 +1,7 @@
-//! Certificates that libpq accepts and webpki does not: X.509 version 1, and a name only in the subject. The commands
-//! in PostgreSQL's manual make both.
+//! Support for certificates that libpq accepts and webpki does not: X.509 version 1, and a name only in the subject.
+//! The commands in PostgreSQL's manual produce both.
 
-use outbound::trust::refused;
+use outbound::trust::certificate_error;
 use rustls::pki_types::CertificateDer;
 use rustls::{CertificateError, Error};
 use x509_parser::certificate::X509Certificate;
@@ -15,7 +15,7 @@ pub(super) fn version_1<'a>(der: &'a CertificateDer<'_>) -> Option<X509Certifica
     parse(der).filter(|it| it.version() == X509Version::V1)
 }
 
-/// Checks that it is current, and is a root or was signed by one that may sign for any name.
+/// Checks that the certificate is unexpired, and is a root or signed by a root without name constraints.
 pub(super) fn verify_version_1(
     leaf: &X509Certificate<'_>,
     is_root: bool,
@@ -32,11 +32,13 @@ pub(super) fn verify_version_1(
     };
     match is_root || roots.iter().filter_map(parse).any(signed) {
         true => Ok(()),
-        false => Err(refused("the issuer of the X.509 version 1 certificate is not in sslrootcert")),
+        false => {
+            Err(certificate_error("the issuer of the X.509 version 1 certificate is not in sslrootcert"))
+        }
     }
 }
 
-/// The common name counts only in a certificate without alternative names. A wildcard stands for one label.
+/// The common name is used only if there are no subject alternative names. A wildcard matches one label.
 pub(super) fn common_name_matches(leaf: &CertificateDer<'_>, host: &str) -> bool {
     let Some(leaf) = parse(leaf).filter(|it| matches!(it.subject_alternative_name(), Ok(None))) else {
         return false;

@@ -12,7 +12,7 @@ use tokio_postgres::{AsyncMessage, Client, Config, SimpleQueryMessage};
 
 use super::{ErrorKind, PostgresError, Target};
 
-/// For name resolution, and for each address, unless the URL has `connect_timeout`.
+/// Timeout for name resolution and for each address, unless the URL sets `connect_timeout`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What a session is used for.
@@ -29,7 +29,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The longest that one statement may take.
+    /// Returns the statement timeout.
     pub(super) const fn timeout(&self) -> Duration {
         Duration::from_secs(match self {
             Self::Lease | Self::Listen(_) => 4,
@@ -44,7 +44,7 @@ impl Role {
     }
 
     fn settings(&self) -> String {
-        let own = match self {
+        let role_settings = match self {
             // A frozen server must not keep the write lock. The other settings make batches look up each row by index,
             // also while a table is small.
             Self::Write(epoch) => format!(
@@ -65,7 +65,7 @@ impl Role {
             "SET statement_timeout = {}; SET jit = off; SET standard_conforming_strings = on;
              SET client_min_messages = warning;
              SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off';
-             {own}",
+             {role_settings}",
             self.timeout().as_millis()
         )
     }
@@ -98,7 +98,7 @@ pub(super) async fn connect(target: &Target, role: &Role) -> Connected {
         refused |= !failure.is_transient();
         failures.push(format!("{host}:{port}: {failure}"));
     }
-    // Settings that worked at startup are not the caller's fault later on.
+    // Settings that worked at startup are not treated as misconfigured later.
     let is_final = refused && matches!(role, Role::Maintenance);
     Err(PostgresError::new(
         if is_final { ErrorKind::Refused } else { ErrorKind::Unavailable },

@@ -43,7 +43,7 @@ pub(super) fn label(parameter: &str) -> String {
     variable.map_or_else(|| parameter.to_owned(), |(_, variable)| format!("{parameter} ({variable})"))
 }
 
-/// Parameters from the service file and then from variables. The first value of a parameter counts.
+/// Returns parameters from the service file, then from variables. The first value of a parameter wins.
 pub(super) fn parameters(service: Option<String>, env: Env<'_>) -> Result<Vec<(String, String)>, String> {
     let mut found = match service.or_else(|| env("PGSERVICE")) {
         Some(name) => service_parameters(&name, env)?,

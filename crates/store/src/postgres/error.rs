@@ -12,7 +12,7 @@ pub struct PostgresError {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ErrorKind {
-    /// The connection ended; another one may work at once.
+    /// The connection closed; reconnecting may succeed immediately.
     Disconnected,
     /// Unreachable, too slow, read-only or out of resources.
     Unavailable,

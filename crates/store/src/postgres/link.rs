@@ -13,9 +13,9 @@ use tokio_postgres::{Client, Statement};
 use super::value::{arrays, cells};
 use super::{PostgresError, dialect};
 
-/// Prepared statements per connection.
+/// Maximum number of prepared statements per connection.
 const MAX_STATEMENTS: usize = 512;
-/// Pipelined statements whose results are outstanding.
+/// Maximum number of pipelined statements with outstanding results.
 const MAX_PIPELINE: usize = 512;
 /// Batches are sent when they hold about this many bytes together.
 const MAX_BATCHED: usize = 1 << 20;

@@ -55,10 +55,10 @@ pub(super) fn running_servers(conn: &Connection) -> Result<u32, StoreError> {
     Ok(conn.query_row(&sql, [], |row| row.get(0))?)
 }
 
-/// The schema version, or 0 for a database in which it can be created.
+/// Returns the schema version, or 0 if the schema can be created in this database.
 pub(super) fn version(conn: &Connection, location: &str) -> Result<u32, StoreError> {
     let unusable = |reason: String| Err(StoreError::Unusable { location: location.to_owned(), reason });
-    let (release, encoding, has_schema, is_ours): (u32, String, bool, bool) = conn.query_row(
+    let (release, encoding, has_schema, is_muster): (u32, String, bool, bool) = conn.query_row(
         "SELECT CAST(current_setting('server_version_num') AS BIGINT), current_setting('server_encoding'),
              current_schema() IS NOT NULL,
              (SELECT count(*) = 2 FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid
@@ -76,7 +76,7 @@ pub(super) fn version(conn: &Connection, location: &str) -> Result<u32, StoreErr
     if !has_schema {
         return unusable("no schema in its search_path exists; create one".to_owned());
     }
-    if is_ours {
+    if is_muster {
         let newest = conn.query_row(migrate::NEWEST, [], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)));
         return migrate::check_supported(newest.optional()?, Path::new(location));
     }

@@ -1,4 +1,4 @@
-//! A blocking connection that reconnects by itself and tracks its transaction.
+//! A blocking connection that reconnects automatically and tracks its transaction.
 
 use std::cell::{RefCell, RefMut};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::value::cells;
 use super::{ErrorKind, PostgresError, Table, Target};
 use crate::sql::Connection;
 
-/// The writer's plans are kept this long. One made for a tiny table can be quadratic, and a fleet that joins grows its
-/// tables long before autovacuum analyses them.
+/// Maximum age of the writer's query plans. A plan made for a tiny table can be quadratic, and an enrolling fleet grows
+/// the tables long before autovacuum analyses them.
 const MAX_PLAN_AGE: Duration = Duration::from_secs(1);
-/// After a slow connection attempt fails, calls fail at once for at most this long, which empties the queues.
+/// After a slow connection attempt fails, calls fail fast for up to this long, which drains the queues.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 type Result<T, E = PostgresError> = std::result::Result<T, E>;
@@ -97,16 +97,16 @@ impl Session {
     pub(crate) fn begin(&self, sql: &str) -> Result<()> {
         let replan = matches!(self.role, Role::Write(_))
             && self.state.borrow().planned_at.is_none_or(|at| at.elapsed() >= MAX_PLAN_AGE);
-        let begun = self.execute_batch(&format!("{sql}{}", if replan { "; DISCARD PLANS" } else { "" }));
+        let result = self.execute_batch(&format!("{sql}{}", if replan { "; DISCARD PLANS" } else { "" }));
         let state = &mut *self.state.borrow_mut();
         if replan {
             state.planned_at = Some(Instant::now());
         }
-        state.in_transaction = begun.is_ok();
-        if begun.is_err() {
+        state.in_transaction = result.is_ok();
+        if result.is_err() {
             self.disconnect(state);
         }
-        begun
+        result
     }
 
     /// If the connection is lost here, the transaction may or may not have committed.
@@ -133,9 +133,9 @@ impl Session {
         }
     }
 
-    /// Receives notifications until `until` resolves or `patience` ends; whether it resolved.
-    pub(crate) fn idle(&self, patience: Duration, until: impl Future<Output = ()>) -> bool {
-        self.runtime.block_on(async { timeout(patience, until).await.is_ok() })
+    /// Receives notifications until `until` resolves or `max_wait` elapses. Returns whether it resolved.
+    pub(crate) fn idle(&self, max_wait: Duration, until: impl Future<Output = ()>) -> bool {
+        self.runtime.block_on(async { timeout(max_wait, until).await.is_ok() })
     }
 
     /// Outside a transaction, `work` runs again on a new connection if the old one turns out to be closed. Statements
@@ -198,7 +198,7 @@ impl Session {
 }
 
 impl Drop for Session {
-    /// Lets the driver say goodbye, which keeps an unexpected EOF out of PostgreSQL's log.
+    /// Lets the driver close the connection cleanly, which keeps an unexpected EOF out of PostgreSQL's log.
     fn drop(&mut self) {
         let driver = self.state.get_mut().link.take().map(Link::into_driver);
         if let Some(driver) = driver {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use outbound::trust::{self, Authorities, Judge, Shown};
+use outbound::trust::{self, PresentedChain, TrustPolicy, TrustedRoots};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::ParsedCertificate;
@@ -32,7 +32,7 @@ pub(super) fn configure(
     if !matches!(get("gssencmode"), None | Some("disable" | "prefer")) {
         return Err(format!("{} must be disable or prefer; use sslmode instead", label("gssencmode")));
     }
-    // Where TLS is optional, libpq does without it if the default root does not fit.
+    // If TLS is optional, libpq falls back to plaintext when the default root does not match.
     let is_required = matches!(get("sslmode"), Some("require" | "verify-ca" | "verify-full"));
     let roots = file("sslrootcert", "root.crt").filter(|_| is_required || get("sslrootcert").is_some());
     let (mode, verification) = verification(get("sslmode"), roots.as_deref())?;
@@ -91,14 +91,14 @@ fn certificates(file: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     all.map_err(|error| format!("cannot read {file}: {error}"))
 }
 
-/// Without a verification, TLS only encrypts.
+/// The certificate policy. With `None`, TLS encrypts without verifying the server.
 #[derive(Debug)]
 struct Policy(Option<Verification>);
 
 #[derive(Debug)]
 struct Verification {
     roots: Vec<CertificateDer<'static>>,
-    authorities: Authorities,
+    authorities: TrustedRoots,
     check_name: bool,
 }
 
@@ -107,29 +107,34 @@ impl Verification {
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(roots.iter().cloned());
         let authorities =
-            Authorities::new(store).map_err(|_| "no CA certificate found; check sslrootcert")?;
+            TrustedRoots::new(store).map_err(|_| "no CA certificate found; check sslrootcert")?;
         Ok(Self { roots, authorities, check_name })
     }
 }
 
-impl Judge for Policy {
-    fn judge(&self, shown: &Shown<'_>) -> Result<(), Error> {
+impl TrustPolicy for Policy {
+    fn verify_chain(&self, presented: &PresentedChain<'_>) -> Result<(), Error> {
         let Some(Verification { roots, authorities, check_name }) = &self.0 else { return Ok(()) };
-        let is_root = roots.iter().any(|root| root[..] == shown.leaf[..]);
-        let verdict = match certificate::version_1(shown.leaf) {
+        let is_root = roots.iter().any(|root| root[..] == presented.leaf[..]);
+        let verdict = match certificate::version_1(presented.leaf) {
             Some(leaf) => certificate::verify_version_1(&leaf, is_root, roots)
                 .and(Err(CertificateError::NotValidForName.into())),
             // A self-signed certificate that is its own root is marked as a CA, which webpki rejects in a server.
-            None if is_root => {
-                rustls::client::verify_server_name(&ParsedCertificate::try_from(shown.leaf)?, shown.name)
-            }
-            None => authorities.vouch(shown),
+            None if is_root => rustls::client::verify_server_name(
+                &ParsedCertificate::try_from(presented.leaf)?,
+                presented.name,
+            ),
+            None => authorities.verify(presented),
         };
         match verdict {
             // The name is checked last, so the chain is valid.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !check_name || certificate::common_name_matches(shown.leaf, &shown.name.to_str()) => Ok(()),
+            )) if !check_name
+                || certificate::common_name_matches(presented.leaf, &presented.name.to_str()) =>
+            {
+                Ok(())
+            }
             verdict => verdict,
         }
     }

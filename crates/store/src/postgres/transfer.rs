@@ -18,7 +18,7 @@ use crate::error::StoreError;
 use crate::migrate::{self, TableSchema};
 use crate::sql::Connection;
 
-/// State of running servers. Without their leases, every epoch of the source counts as evicted.
+/// Tables with the state of running servers. Without their leases, every epoch of the source counts as evicted.
 const NOT_COPIED: [&str; 2] = ["server_lease", "notice"];
 
 /// A table's row count and a checksum that does not depend on the order of rows.
@@ -53,7 +53,11 @@ pub fn import(
         });
         let counts =
             reports.into_iter().inspect(|(table, rows): &(String, u64)| progress(table, *rows)).collect();
-        copier.join().unwrap_or(Err(StoreError::Closed)).map(|()| counts).map_err(|error| error.of(file))
+        copier
+            .join()
+            .unwrap_or(Err(StoreError::Closed))
+            .map(|()| counts)
+            .map_err(|error| error.with_path(file))
     })
 }
 
@@ -78,10 +82,10 @@ impl Source {
         let lock = file.with_added_extension("lock").exists().then(|| crate::open::lock(file)).transpose()?;
         let copy = DatabaseCopy::open(file)?;
         if copy.schema() == migrate::supported() {
-            return Ok(Self { conn: copy.look()?, _upgraded: None, _lock: lock });
+            return Ok(Self { conn: copy.open_read_only()?, _upgraded: None, _lock: lock });
         }
         let upgraded = Temporary(file.with_added_extension(format!("import-{}", std::process::id())));
-        DatabaseCopy::make(file, &upgraded.0)?;
+        DatabaseCopy::create(file, &upgraded.0)?;
         let conn = rusqlite::Connection::open(&upgraded.0)?;
         conn.execute_batch("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")?;
         let now = conn.query_row("SELECT unixepoch() * 1000", [], |row| row.get(0))?;
@@ -137,9 +141,11 @@ pub(crate) fn export(target: &Arc<Target>, file: &Path) -> Result<(), StoreError
         copy.execute_batch("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; BEGIN")?;
         migrate::create(&copy, version)?;
         for table in copied_tables(version)? {
-            let (name, places) = (&table.name, vec!["?"; table.columns.len()].join(", "));
-            let mut insert = copy
-                .prepare(&format!("INSERT INTO {name} ({}) VALUES ({places})", table.columns.join(", ")))?;
+            let (name, placeholders) = (&table.name, vec!["?"; table.columns.len()].join(", "));
+            let mut insert = copy.prepare(&format!(
+                "INSERT INTO {name} ({}) VALUES ({placeholders})",
+                table.columns.join(", ")
+            ))?;
             receive_rows(session(&conn)?, &table, |row| {
                 Ok(insert.execute(rusqlite::params_from_iter(row)).map(drop)?)
             })?;

@@ -16,7 +16,7 @@ use crate::error::StoreError;
 
 const DEFAULT_PORT: u16 = 5432;
 const DEFAULT_SOCKET: &str = "/var/run/postgresql";
-const OWN_PARAMETERS: [&str; 10] = [
+const LOCAL_PARAMETERS: [&str; 10] = [
     "host",
     "port",
     "passfile",
@@ -28,7 +28,7 @@ const OWN_PARAMETERS: [&str; 10] = [
     "sslsni",
     "ssl_min_protocol_version",
 ];
-/// Ignoring one of these would connect elsewhere, or check less than was asked for.
+/// Rejected, because ignoring one would connect elsewhere or verify less than requested.
 const UNSUPPORTED: [&str; 5] = ["hostaddr", "require_auth", "requirepeer", "sslcrl", "sslcrldir"];
 const ESCAPE_HINT: &str = "percent-encode special characters in the user name and password";
 
@@ -41,7 +41,7 @@ pub(crate) struct Target {
     pub(super) tls: MakeRustlsConnect,
     /// The URL without its password and parameters.
     pub(crate) location: String,
-    /// Whether a connection has shown that it keeps its session.
+    /// Whether a probe has confirmed that connections keep their session, so there is no transaction pooler.
     pub(super) keeps_sessions: AtomicBool,
     passfile: Option<String>,
 }
@@ -54,14 +54,14 @@ impl Target {
 
     fn with_env(url: &str, env: Env<'_>) -> Result<Self, String> {
         let url = Url::parse(url, env)?;
-        let (mode, tls) = tls::configure(&url.own, env)?;
+        let (mode, tls) = tls::configure(&url.local, env)?;
         let location = url.redacted();
-        let Url { mut config, hosts, mut own } = url;
+        let Url { mut config, hosts, mut local } = url;
         if config.get_user().is_none() {
             config.user(defaults::user(env).ok_or("it has no user name; add one or set PGUSER")?);
         }
         config.ssl_mode(mode).target_session_attrs(TargetSessionAttrs::ReadWrite);
-        let passfile = own.remove("passfile").or_else(|| defaults::home_file(".pgpass", env));
+        let passfile = local.remove("passfile").or_else(|| defaults::home_file(".pgpass", env));
         Ok(Self { config, hosts, tls, location, keeps_sessions: AtomicBool::new(false), passfile })
     }
 
@@ -99,31 +99,33 @@ pub fn database_address(url: &str) -> Option<(String, u16)> {
 struct Url {
     config: Config,
     hosts: Vec<(String, u16)>,
-    own: BTreeMap<String, String>,
+    local: BTreeMap<String, String>,
 }
 
 impl Url {
     /// Errors never quote the URL: a misplaced part of it can be the password.
     fn parse(url: &str, env: Env<'_>) -> Result<Self, String> {
-        let mut given = split(url)?;
-        let service = given.remove("service").as_deref().map(decode).transpose()?;
+        let mut parameters = split(url)?;
+        let service = parameters.remove("service").as_deref().map(decode).transpose()?;
         for (name, value) in defaults::parameters(service, env)? {
-            given.entry(name).or_insert_with(|| utf8_percent_encode(&value, NON_ALPHANUMERIC).to_string());
+            parameters
+                .entry(name)
+                .or_insert_with(|| utf8_percent_encode(&value, NON_ALPHANUMERIC).to_string());
         }
-        let password = given.remove("password");
-        let (mut own, mut passed) = (BTreeMap::new(), String::new());
-        for (name, value) in given {
+        let password = parameters.remove("password");
+        let (mut local, mut driver_query) = (BTreeMap::new(), String::new());
+        for (name, value) in parameters {
             if UNSUPPORTED.contains(&name.as_str()) {
                 return Err(format!("{} is not supported; remove it", defaults::label(&name)));
-            } else if OWN_PARAMETERS.contains(&name.as_str()) {
-                own.insert(name, decode(&value)?);
+            } else if LOCAL_PARAMETERS.contains(&name.as_str()) {
+                local.insert(name, decode(&value)?);
             } else {
-                passed.extend([&name, "=", &value.replace('@', "%40"), "&"]);
+                driver_query.extend([&name, "=", &value.replace('@', "%40"), "&"]);
             }
         }
         // With these defaults, a database host that vanishes is noticed within about five seconds.
         let defaults = "application_name=muster&keepalives_idle=2&keepalives_interval=1&keepalives_retries=3";
-        let mut config: Config = format!("postgres://?{defaults}&{passed}")
+        let mut config: Config = format!("postgres://?{defaults}&{driver_query}")
             .parse()
             .map_err(|error: tokio_postgres::Error| super::PostgresError::from(error).message)?;
         if config.get_tcp_user_timeout().is_none() {
@@ -132,7 +134,7 @@ impl Url {
         if let Some(password) = password {
             config.password(percent_decode_str(&password).collect::<Vec<u8>>());
         }
-        Ok(Self { config, hosts: parse_hosts(&own)?, own })
+        Ok(Self { config, hosts: parse_hosts(&local)?, local })
     }
 
     fn redacted(&self) -> String {
@@ -171,19 +173,19 @@ fn split(url: &str) -> Result<BTreeMap<String, String>, String> {
         ("dbname", database),
     ];
     let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
-    let mut given: BTreeMap<_, _> = parts.map(|(name, value)| (name.to_owned(), value)).collect();
+    let mut parameters: BTreeMap<_, _> = parts.map(|(name, value)| (name.to_owned(), value)).collect();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
         let pair = pair.split_once('=').filter(|(name, _)| is_name(name));
         let (name, value) = pair.ok_or_else(|| format!("invalid parameter; {ESCAPE_HINT}"))?;
-        given.insert(name.to_owned(), value.to_owned());
+        parameters.insert(name.to_owned(), value.to_owned());
     }
-    Ok(given)
+    Ok(parameters)
 }
 
 /// One port applies to all hosts.
-fn parse_hosts(own: &BTreeMap<String, String>) -> Result<Vec<(String, u16)>, String> {
-    let list = |name: &str| own.get(name).map_or("", String::as_str).split(',');
+fn parse_hosts(local: &BTreeMap<String, String>) -> Result<Vec<(String, u16)>, String> {
+    let list = |name: &str| local.get(name).map_or("", String::as_str).split(',');
     let hosts: Vec<_> = list("host").map(str::to_owned).collect();
     let ports: Vec<_> = list("port").collect();
     if ports.len() != 1 && ports.len() != hosts.len() {
@@ -207,8 +209,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn libpq_forms_are_understood_and_shown_without_the_password() {
-        for (url, shown) in [
+    fn parses_libpq_forms_and_redacts_the_password() {
+        for (url, redacted) in [
             ("postgres://u:hunter2@db/m", "postgres://u@db:5432/m"),
             (
                 "postgresql://u:hun@ter2@a:1,[::1],[::2]:3/m?sslmode=require",
@@ -220,7 +222,7 @@ mod tests {
             ),
             ("postgres://u@%2Frun%2Fpg/m", "postgres://u@%2Frun%2Fpg:5432/m"),
         ] {
-            assert_eq!(redact_url(url), shown);
+            assert_eq!(redact_url(url), redacted);
         }
         assert_eq!(target("postgres://u:a%2Fb@db", &[]).unwrap().config.get_password(), Some(&b"a/b"[..]));
     }
@@ -231,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_url_comes_before_the_service_file_and_that_before_variables() {
+    fn url_overrides_service_file_which_overrides_variables() {
         let home = tempfile::tempdir().unwrap();
         let services = "[other]\nport=1\n[main]\n# port=2\nport=3\nuser=listed\n[last]\nhost=wrong\n";
         std::fs::write(home.path().join(".pg_service.conf"), services).unwrap();
@@ -265,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn the_password_file_has_a_password_for_each_host_unless_others_can_read_it() {
+    fn password_file_is_per_host_and_must_be_private() {
         use std::os::unix::fs::PermissionsExt;
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "a:5432:other:u:wrong\na:*:m:u:o\\:ne\n*:*:*:u:two\n").unwrap();

@@ -1,4 +1,4 @@
-//! Scopes as conditions in SQL, and what has to be looked up to apply one.
+//! Translates scopes into SQL conditions, with the lookups that they need.
 
 use std::collections::BTreeSet;
 
@@ -47,19 +47,19 @@ fn assignments(conn: &Connection, scope: &Scope) -> Result<BTreeSet<AssignmentId
     Ok(found)
 }
 
-/// Whether a column is `before`, then a name that a pattern matches, then its end or a slash. Patterns have no
-/// character that SQL or its placeholders would read.
-pub(crate) fn named(column: &str, before: &str, patterns: &BTreeSet<Pattern>) -> String {
+/// Returns a condition that `column` consists of `prefix`, a name matching one of `patterns`, and then its end or a
+/// slash. Patterns contain no SQL or placeholder metacharacters.
+pub(crate) fn name_condition(column: &str, prefix: &str, patterns: &BTreeSet<Pattern>) -> String {
     any(patterns.iter().map(|pattern| {
         let name = pattern.as_str();
         let start =
-            name.strip_suffix('*').map_or_else(|| format!("{before}{name}/"), |it| format!("{before}{it}"));
+            name.strip_suffix('*').map_or_else(|| format!("{prefix}{name}/"), |it| format!("{prefix}{it}"));
         format!("substr({column} || '/', 1, {}) = '{start}'", start.len())
     }))
 }
 
-/// Whether the agent with the instance_uid `uid` is in a scope. The values are added to `values`.
-pub(crate) fn labelled(uid: &str, scope: &Scope, values: &mut Vec<Sql>) -> String {
+/// Returns a condition that the agent with the `instance_uid` `uid` is in a scope. Appends its values to `values`.
+pub(crate) fn label_condition(uid: &str, scope: &Scope, values: &mut Vec<Sql>) -> String {
     let has_label = format!(
         " AND EXISTS (SELECT 1 FROM agent_label l WHERE l.uid = {uid} AND l.key = ? AND l.value = ?)"
     );
@@ -73,29 +73,36 @@ fn any(conditions: impl IntoIterator<Item = String>) -> String {
 }
 
 /// The condition for the audit entries about a scope's objects. Its values are added to `values`.
-pub(crate) fn audited(conn: &Connection, scope: &Scope, values: &mut Vec<Sql>) -> Result<String, StoreError> {
-    let of_project = |kind: &str| named("object", kind, &scope.projects);
+pub(crate) fn audit_condition(
+    conn: &Connection,
+    scope: &Scope,
+    values: &mut Vec<Sql>,
+) -> Result<String, StoreError> {
+    let of_project = |kind: &str| name_condition("object", kind, &scope.projects);
     let mut all = Vec::from(["project/", "service/", "secret/", "volume/", "image/"].map(of_project));
     // A project's file is config/PROJECT/NAME.
     all.push(format!("(object LIKE 'config/%/%' AND {})", of_project("config/")));
-    all.push(format!("(object NOT LIKE 'config/%/%' AND {})", named("object", "config/", &scope.configs)));
-    all.push(named("object", "config-secret/", &scope.configs));
+    all.push(format!(
+        "(object NOT LIKE 'config/%/%' AND {})",
+        name_condition("object", "config/", &scope.configs)
+    ));
+    all.push(name_condition("object", "config-secret/", &scope.configs));
     all.push(format!(
         "object IN (SELECT 'deployment/' || d.id FROM deployment d JOIN project p ON p.id = d.project_id WHERE {})",
-        named("p.name", "", &scope.projects)
+        name_condition("p.name", "", &scope.projects)
     ));
     all.push(format!(
         "object IN (SELECT 'task/' || t.id FROM task t WHERE {})",
-        named("t.project", "", &scope.projects)
+        name_condition("t.project", "", &scope.projects)
     ));
     let ids: String = assignments(conn, scope)?.iter().map(|id| format!(", 'assignment/{id}'")).collect();
     all.push(format!("object IN (''{ids})"));
-    all.push(audited_agent(conn, |uid| labelled(uid, scope, values)));
+    all.push(agent_audit_condition(conn, |uid| label_condition(uid, scope, values)));
     Ok(any(all))
 }
 
 /// The condition for the audit entries about an agent whose instance_uid passes `test`.
-pub(crate) fn audited_agent(conn: &Connection, test: impl FnOnce(&str) -> String) -> String {
+pub(crate) fn agent_audit_condition(conn: &Connection, test: impl FnOnce(&str) -> String) -> String {
     let uid =
         conn.dialect("unhex(substr(object, 7), '-')", "decode(replace(substr(object, 7), '-', ''), 'hex')");
     let is_agent = "object LIKE 'agent/________-____-____-____-____________'";

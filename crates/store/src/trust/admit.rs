@@ -11,7 +11,7 @@ use crate::writer::Db;
 
 /// The placeholder credential of agents that enrolled without a token. It is never listed and matches no token.
 pub const NO_TOKEN: CredentialId = CredentialId(0);
-/// Anonymous agents that may wait for approval at once.
+/// Maximum number of anonymous agents awaiting approval.
 const MAX_ANONYMOUS: i64 = 1000;
 
 /// An agent that opens a session.
@@ -21,7 +21,7 @@ pub struct Applicant {
     pub enrolment: Enrolment,
     /// What it authenticated with.
     pub presented: Presented,
-    /// Whether the server told the credential's owner to take this instance_uid.
+    /// Whether the server assigned this `instance_uid` to the credential's owner.
     pub renamed: bool,
     /// Whether a new authenticated agent waits for approval.
     pub require_approval: bool,
@@ -34,7 +34,7 @@ impl Store {
     /// Admits a session. Durable; concurrent calls share one fsync.
     pub async fn admit(&self, applicant: Applicant) -> Result<Admitted, StoreError> {
         let uid = applicant.enrolment.first.uid;
-        self.write_ahead_of_index(1, Some(uid), move |db| admit(db, &applicant)).await
+        self.write_enrolment(1, Some(uid), move |db| admit(db, &applicant)).await
     }
 }
 

@@ -59,7 +59,7 @@ impl Store {
             )?;
             db.conn.execute("DELETE FROM secret WHERE name = ?1", [ClientCa::key_name(ca.id - 1)])?;
             db.conn.execute("UPDATE agent_credential SET is_old = 1 WHERE ca_id IS NOT NULL", [])?;
-            audit::record(db, &entry.about(format!("client-ca/{}", ca.id)))
+            audit::record(db, &entry.with_object(format!("client-ca/{}", ca.id)))
         })
         .await
     }

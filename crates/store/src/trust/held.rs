@@ -1,4 +1,4 @@
-//! The revisions that agents may hold, for telling which credentials a revocation leaves with them.
+//! The revisions that agents may hold, used to determine which secrets remain with a revoked agent.
 
 use model::RevisionId;
 use opamp_proto::InstanceUid;
@@ -6,7 +6,7 @@ use opamp_proto::InstanceUid;
 use crate::error::StoreError;
 use crate::store::Store;
 
-/// What the agents that match a condition on `a` are to run, and what a rollout is replacing.
+/// Returns SQL for the desired, granted, previous and reported revisions of the agents that match a condition on `a`.
 fn held(agents: &str) -> String {
     format!(
         "SELECT c.revision_id FROM agent a JOIN agent_config c ON c.agent_id = a.id WHERE {agents}

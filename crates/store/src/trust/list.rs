@@ -30,7 +30,6 @@ pub enum TrustFilter {
 /// A record with what identifies its agent. The texts are empty if unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrustRow {
-    /// The record.
     pub record: Record,
     /// `service.name`.
     pub name: String,
@@ -40,7 +39,7 @@ pub struct TrustRow {
     pub address: String,
 }
 
-/// Numbers of agents.
+/// Agent counts by trust state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TrustCounts {
     /// In the approval queue.
@@ -77,10 +76,12 @@ impl Store {
             ),
         };
         let mut values = vec![Value::Blob(after.map_or([0; 16], |uid| *uid.as_bytes()).to_vec())];
-        let own = scope
-            .map_or_else(|| "TRUE".to_owned(), |it| crate::sql::scopes::labelled("t.uid", it, &mut values));
+        let in_scope = scope.map_or_else(
+            || "TRUE".to_owned(),
+            |it| crate::sql::scopes::label_condition("t.uid", it, &mut values),
+        );
         let sql = format!(
-            "SELECT t.uid FROM agent_trust t WHERE t.uid > ? AND {condition} AND {own} ORDER BY t.uid LIMIT {limit}"
+            "SELECT t.uid FROM agent_trust t WHERE t.uid > ? AND {condition} AND {in_scope} ORDER BY t.uid LIMIT {limit}"
         );
         self.read_snapshot(move |reader| {
             let mut statement = reader.conn.prepare_cached(&sql)?;

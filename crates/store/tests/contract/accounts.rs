@@ -32,7 +32,7 @@ async fn log_in(store: &Store, user: UserId, texts: &[&str]) {
     }
 }
 
-async fn alive(store: &Store, text: &str) -> bool {
+async fn is_session_valid(store: &Store, text: &str) -> bool {
     store.session(TokenHash::of(text), UnixMillis(1)).await.unwrap().is_some()
 }
 
@@ -41,19 +41,19 @@ fn password(hash: &str) -> UserChange {
 }
 
 #[tokio::test]
-async fn a_user_has_one_name() {
+async fn user_names_are_unique() {
     let world = open().await;
     let admin = user(&world.store, "admin", Role::Admin).await;
     assert_eq!(world.store.user_by_name("admin").await.unwrap(), Some(admin.clone()));
     assert_eq!(world.store.user_by_name("Admin").await.unwrap(), None);
-    let again = NewUser {
+    let duplicate = NewUser {
         name: "admin".into(),
         role: Role::Viewer,
         scope: None,
         password_hash: String::new(),
         created_at: NOW,
     };
-    assert!(matches!(world.store.create_user(again, entry()).await, Err(StoreError::Exists(_))));
+    assert!(matches!(world.store.create_user(duplicate, entry()).await, Err(StoreError::Exists(_))));
     assert_eq!(world.store.users().await.unwrap(), [admin]);
 }
 
@@ -63,22 +63,22 @@ async fn a_session_lasts_until_it_expires_is_ended_or_the_password_changes() {
     let store = &world.store;
     let admin = user(store, "admin", Role::Admin).await;
     log_in(store, admin.id, &["a", "b", "c"]).await;
-    let one = store.session(TokenHash::of("a"), UnixMillis(99)).await.unwrap().unwrap();
-    assert_eq!((one.user, one.user_name.as_str(), one.role), (admin.id, "admin", Role::Admin));
-    assert_eq!(one.csrf_hash, TokenHash::of("csrf"));
+    let found = store.session(TokenHash::of("a"), UnixMillis(99)).await.unwrap().unwrap();
+    assert_eq!((found.user, found.user_name.as_str(), found.role), (admin.id, "admin", Role::Admin));
+    assert_eq!(found.csrf_hash, TokenHash::of("csrf"));
     assert_eq!(store.session(TokenHash::of("a"), UnixMillis(100)).await.unwrap(), None);
-    assert!(!alive(store, "x").await);
+    assert!(!is_session_valid(store, "x").await);
     assert!(store.delete_session(TokenHash::of("a"), entry()).await.unwrap());
     assert!(!store.delete_session(TokenHash::of("a"), entry()).await.unwrap());
-    assert!(!alive(store, "a").await);
+    assert!(!is_session_valid(store, "a").await);
     let change = UserChange { keep_session: Some(TokenHash::of("c")), ..password("$argon2id$y") };
     let changed = store.change_user("admin", change, Expected::Any, entry()).await.unwrap();
-    assert!(!alive(store, "b").await && alive(store, "c").await);
+    assert!(!is_session_valid(store, "b").await && is_session_valid(store, "c").await);
     assert_eq!((changed.password_hash.as_str(), changed.version), ("$argon2id$y", 2));
-    let nobody = store.create_session(session(UserId(99), "d", 100), entry()).await;
-    assert!(matches!(nobody, Err(StoreError::Missing(_))));
-    let nobody = store.change_user("nobody", password("x"), Expected::Any, entry()).await;
-    assert!(matches!(nobody, Err(StoreError::Missing(_))));
+    let missing = store.create_session(session(UserId(99), "d", 100), entry()).await;
+    assert!(matches!(missing, Err(StoreError::Missing(_))));
+    let missing = store.change_user("nobody", password("x"), Expected::Any, entry()).await;
+    assert!(matches!(missing, Err(StoreError::Missing(_))));
 }
 
 #[tokio::test]
@@ -91,7 +91,7 @@ async fn a_disabled_user_has_no_session_and_gets_none() {
     let disable = |disabled| UserChange { disabled: Some(disabled), ..UserChange::default() };
     let off = store.change_user("bob", disable(true), Expected::OneOf(vec![1]), entry()).await.unwrap();
     assert_eq!((off.disabled_at, off.version), (Some(NOW), 2));
-    assert!(!alive(store, "a").await);
+    assert!(!is_session_valid(store, "a").await);
     let refused = store.create_session(session(bob.id, "b", 100), entry()).await;
     assert!(matches!(refused, Err(StoreError::Missing(_))));
     let stale = store.change_user("bob", disable(false), Expected::OneOf(vec![1]), entry()).await;
@@ -99,11 +99,11 @@ async fn a_disabled_user_has_no_session_and_gets_none() {
     let on = store.change_user("bob", disable(false), Expected::Any, entry()).await.unwrap();
     assert_eq!((on.disabled_at, on.version), (None, 3));
     log_in(store, bob.id, &["c"]).await;
-    assert!(!alive(store, "a").await && alive(store, "c").await);
+    assert!(!is_session_valid(store, "a").await && is_session_valid(store, "c").await);
 }
 
 #[tokio::test]
-async fn the_last_administrator_who_can_sign_in_stays() {
+async fn last_admin_cannot_be_removed() {
     let world = open().await;
     let store = &world.store;
     user(store, "admin", Role::Admin).await;
@@ -155,7 +155,7 @@ async fn secrets_and_settings_are_replaced_by_name() {
 }
 
 #[tokio::test]
-async fn a_user_is_listed_under_whoever_set_the_password_last() {
+async fn user_is_attributed_to_the_last_password_setter() {
     let world = open().await;
     let store = &world.store;
     let by = |actor: &str, action: &'static str| {

@@ -1,9 +1,9 @@
-//! Writing agents behind their sessions: what changes, what stays, what is not written at all.
+//! Write-behind of agent reports: what changes, what is preserved and what is skipped.
 
 use model::{ConnectionState, RemoteConfigState, RemoteConfigStatus, Transport, UnixMillis};
 use opamp_proto::wire::{self, Message as _};
 use opamp_proto::{AgentCapabilities, Part};
-use store::{AgentCounts, AgentWrite, Forgotten, Mark, WriteReport};
+use store::{AgentCounts, AgentWrite, ForgetOutcome, Mark, WriteReport};
 
 use super::world::{NOW, World, entry, health, open, uid, with_part};
 
@@ -40,7 +40,7 @@ const STALE: WriteReport = WriteReport {
 };
 
 #[tokio::test]
-async fn s2_parts_that_a_write_does_not_name_stay_as_they_are() {
+async fn s2_omitted_parts_are_unchanged() {
     let world = open().await;
     world.enrol(1, &[("service.name", "otelcol"), ("host.name", "h1")]).await;
     let mut all = world.write(1);
@@ -71,7 +71,7 @@ async fn a_heartbeat_writes_nothing() {
 }
 
 #[tokio::test]
-async fn comp_3_a_report_of_what_is_known_writes_only_its_session() {
+async fn comp_3_unchanged_report_writes_only_its_session() {
     let world = open().await;
     world.enrol(1, &[("service.name", "otelcol")]).await;
     let full = |write: AgentWrite| {
@@ -96,17 +96,17 @@ async fn a_write_of_an_older_session_does_not_overwrite_a_newer_one() {
     assert_eq!(apply(&world, late).await, STALE);
     let world = world.restart(UnixMillis(NOW.0 + 10));
     assert_eq!(apply(&world, world.session(1, 1, UnixMillis(NOW.0 + 11))).await, WRITTEN);
-    let mut ghost = with_part(world.write(1), Part::Health, &health(false, "ghost"));
-    ghost.epoch.server.0 -= 1;
-    ghost.epoch.session = 99;
-    let superseded = vec![(ghost.uid, ghost.epoch)];
-    assert_eq!(apply(&world, ghost).await, WriteReport { superseded, ..STALE });
+    let mut stale_write = with_part(world.write(1), Part::Health, &health(false, "ghost"));
+    stale_write.epoch.server.0 -= 1;
+    stale_write.epoch.session = 99;
+    let superseded = vec![(stale_write.uid, stale_write.epoch)];
+    assert_eq!(apply(&world, stale_write).await, WriteReport { superseded, ..STALE });
     let agent = world.store.get_agent(uid(1)).await.unwrap().unwrap();
     assert_eq!((agent.summary.state, agent.summary.healthy), (ConnectionState::Connected, None));
 }
 
 #[tokio::test]
-async fn the_marks_of_a_session_are_read_as_its_state_and_end_with_it() {
+async fn session_marks_set_the_state_and_end_with_the_session() {
     let world = open().await;
     world.enrol(1, &[]).await;
     let state = async |world: &World| world.store.get_agent(uid(1)).await.unwrap().unwrap().summary;
@@ -114,12 +114,12 @@ async fn the_marks_of_a_session_are_read_as_its_state_and_end_with_it() {
     assert_eq!(state(&world).await.state, ConnectionState::Connected);
     apply(&world, mark(Mark::Silent(UnixMillis(5)))).await;
     assert_eq!(state(&world).await.state, ConnectionState::Silent);
-    apply(&world, mark(Mark::Heard)).await;
+    apply(&world, mark(Mark::Resumed)).await;
     assert_eq!(state(&world).await.state, ConnectionState::Connected);
     apply(&world, mark(Mark::Disconnected(UnixMillis(NOW.0 + 9)))).await;
-    let gone = state(&world).await;
-    assert_eq!((gone.state, gone.connected_since), (ConnectionState::Disconnected, None));
-    assert_eq!(gone.disconnected_at, Some(UnixMillis(NOW.0 + 9)));
+    let disconnected = state(&world).await;
+    assert_eq!((disconnected.state, disconnected.connected_since), (ConnectionState::Disconnected, None));
+    assert_eq!(disconnected.disconnected_at, Some(UnixMillis(NOW.0 + 9)));
     apply(&world, world.session(1, 2, UnixMillis(NOW.0 + 20))).await;
     assert_eq!(state(&world).await.state, ConnectionState::Connected);
 }
@@ -138,7 +138,7 @@ async fn after_a_crash_agents_read_as_disconnected_since_the_server_was_last_ali
 }
 
 #[tokio::test]
-async fn writes_of_one_batch_apply_in_their_order_and_unknown_agents_are_named() {
+async fn batch_applies_in_order_and_reports_unknown_agents() {
     let world = open().await;
     world.enrol(1, &[]).await;
     let batch = vec![
@@ -163,7 +163,7 @@ async fn the_summary_has_transport_capabilities_and_remote_config() {
     };
     let mut write = with_part(world.session(1, 2, NOW), Part::RemoteConfigStatus, &status.encode_to_vec());
     write.session.as_mut().unwrap().transport = Transport::Http;
-    // The highest bit shows that unknown bits survive a column that has a sign.
+    // The highest bit checks that unknown bits survive a signed column.
     write.capabilities = Some(AgentCapabilities::from_bits(1 << 63 | 3));
     apply(&world, write).await;
     let summary = world.store.get_agent(uid(1)).await.unwrap().unwrap().summary;
@@ -191,40 +191,40 @@ fn status(hash: u8, error: &str) -> Vec<u8> {
     status.encode_to_vec()
 }
 
-/// What most answers to another revision are has a way of its own, and means what it means on any other.
+/// A status-only write, the typical response to a new revision, has a fast path that must behave like the general one.
 #[tokio::test]
-async fn s2_a_status_that_comes_alone_is_written_once_by_its_own_session_and_in_place_of_a_longer_one() {
+async fn s2_status_only_fast_path_matches_the_general_path() {
     let world = open().await;
     world.enrol(1, &[]).await;
-    let alone = |n: u8, hash: u8, error: &str| {
+    let status_only = |n: u8, hash: u8, error: &str| {
         with_part(world.write(n), Part::RemoteConfigStatus, &status(hash, error))
     };
-    let kept = async || {
+    let stored = async || {
         let agent = world.store.get_agent(uid(1)).await.unwrap().unwrap();
         (agent.summary.last_seen, agent.parts.get(Part::RemoteConfigStatus).map(|bytes| bytes.to_vec()))
     };
-    let later = AgentWrite { last_seen: UnixMillis(NOW.0 + 5), sequence_num: 7, ..alone(1, 1, "") };
+    let later = AgentWrite { last_seen: UnixMillis(NOW.0 + 5), sequence_num: 7, ..status_only(1, 1, "") };
     let written = WriteReport { written: 1, ..WriteReport::default() };
     assert_eq!(world.store.write_agents(vec![later.clone()]).await.unwrap(), written);
-    assert_eq!(kept().await, (UnixMillis(NOW.0 + 5), Some(status(1, ""))));
+    assert_eq!(stored().await, (UnixMillis(NOW.0 + 5), Some(status(1, ""))));
 
-    // The same again, of an agent that nobody knows, and of a session that is over.
+    // A repeated status, an unknown agent and a superseded session.
     apply(&world, world.session(1, 2, UnixMillis(NOW.0 + 6))).await;
-    let current = AgentWrite { epoch: world.epoch(2), ..alone(1, 1, "") };
-    let batch = vec![current.clone(), alone(9, 1, ""), alone(1, 2, "late")];
+    let current = AgentWrite { epoch: world.epoch(2), ..status_only(1, 1, "") };
+    let batch = vec![current.clone(), status_only(9, 1, ""), status_only(1, 2, "late")];
     let report = world.store.write_agents(batch).await.unwrap();
     assert_eq!(
         report,
         WriteReport { unchanged: 1, stale: 1, unknown: vec![uid(9)], ..WriteReport::default() }
     );
-    assert_eq!(kept().await.1, Some(status(1, "")));
+    assert_eq!(stored().await.1, Some(status(1, "")));
 
-    // A text that the row does not hold is kept whole, until the agent says something shorter.
+    // An error too long for the row is stored in full until a shorter one replaces it.
     let long = "x".repeat(5_000);
     for error in [long.as_str(), "", long.as_str(), "short"] {
-        let write = AgentWrite { epoch: world.epoch(2), ..alone(1, 3, error) };
+        let write = AgentWrite { epoch: world.epoch(2), ..status_only(1, 3, error) };
         assert_eq!(world.store.write_agents(vec![write]).await.unwrap(), written, "{} bytes", error.len());
-        assert_eq!(kept().await.1, Some(status(3, error)));
+        assert_eq!(stored().await.1, Some(status(3, error)));
     }
 }
 
@@ -232,22 +232,25 @@ async fn s2_a_status_that_comes_alone_is_written_once_by_its_own_session_and_in_
 async fn only_a_disconnected_agent_is_forgotten() {
     let world = open().await;
     world.enrol(1, &[("service.name", "a")]).await;
-    assert_eq!(world.store.forget_agent(uid(1), entry()).await.unwrap(), Forgotten::Connected);
+    assert_eq!(world.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Connected);
     apply(&world, AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..world.write(1) }).await;
-    assert_eq!(world.store.forget_agent(uid(1), entry()).await.unwrap(), Forgotten::Done);
-    assert_eq!(world.store.forget_agent(uid(1), entry()).await.unwrap(), Forgotten::Unknown);
+    assert_eq!(world.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Done);
+    assert_eq!(world.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Unknown);
     assert_eq!(world.store.get_agent(uid(1)).await.unwrap(), None);
     world.enrol(1, &[("service.name", "b")]).await;
 }
 
 #[tokio::test]
-async fn agents_expire_when_they_are_gone_for_long_the_longest_gone_first() {
+async fn disconnected_agents_expire_oldest_first() {
     let world = open().await;
-    for (n, gone) in [(1, Some(30)), (2, Some(10)), (3, Some(20)), (4, None)] {
+    for (n, disconnected) in [(1, Some(30)), (2, Some(10)), (3, Some(20)), (4, None)] {
         world.enrol(n, &[]).await;
-        if let Some(gone) = gone {
-            apply(&world, AgentWrite { mark: Some(Mark::Disconnected(UnixMillis(gone))), ..world.write(n) })
-                .await;
+        if let Some(disconnected) = disconnected {
+            apply(
+                &world,
+                AgentWrite { mark: Some(Mark::Disconnected(UnixMillis(disconnected))), ..world.write(n) },
+            )
+            .await;
         }
     }
     assert_eq!(world.store.expire_agents(UnixMillis(30), 1).await.unwrap(), [uid(2)]);
@@ -258,7 +261,7 @@ async fn agents_expire_when_they_are_gone_for_long_the_longest_gone_first() {
 }
 
 #[tokio::test]
-async fn bulky_texts_are_swept_when_the_last_agent_lets_go_of_them() {
+async fn blobs_are_swept_once_unreferenced() {
     let world = open().await;
     for n in 1..=3 {
         world.enrol(n, &[]).await;
@@ -278,7 +281,7 @@ async fn bulky_texts_are_swept_when_the_last_agent_lets_go_of_them() {
 }
 
 #[tokio::test]
-async fn long_texts_are_cut_in_the_row_and_whole_in_the_report() {
+async fn long_texts_are_truncated_in_the_row_but_not_in_the_report() {
     let world = open().await;
     let long = "é".repeat(5000);
     world.enrol(1, &[("service.name", &long)]).await;

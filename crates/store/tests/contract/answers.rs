@@ -1,4 +1,4 @@
-//! Keys of repeated requests: one works, the others wait or get its answer.
+//! Idempotency keys: one request does the work, and duplicates wait or get its response.
 
 use model::{Role, UnixMillis};
 use store::answers::actor_of;
@@ -11,61 +11,61 @@ fn request(actor: &str, key: &str, hash: u8) -> KeyedRequest {
     KeyedRequest { actor: actor.into(), key: key.into(), hash: [hash; 32] }
 }
 
-/// At a moment after the start; work is stale after 100, a key forgotten after 1000.
+/// Claims at an offset from the start. A claim is stale after 100 ms, and a key expires after 1000 ms.
 async fn claim(world: &World, request: KeyedRequest, at: i64) -> Claim {
-    let moment = |at: i64| UnixMillis(NOW.0 + at);
-    world.store.claim_answer(request, moment(at), moment(at - 1000), moment(at - 100)).await.unwrap()
+    let time = |at: i64| UnixMillis(NOW.0 + at);
+    world.store.claim_idempotency_key(request, time(at), time(at - 1000), time(at - 100)).await.unwrap()
 }
 
 fn done() -> Claim {
-    Claim::Done { status: 201, answer: b"made".to_vec() }
+    Claim::Done { status: 201, response: b"made".to_vec() }
 }
 
 #[tokio::test]
-async fn one_request_works_its_twins_wait_and_later_ones_get_its_answer() {
+async fn first_request_runs_and_duplicates_wait_or_replay() {
     let world = open().await;
-    let ours = || request("user/1/admin", "k", 7);
-    assert_eq!(claim(&world, ours(), 0).await, Claim::Yours);
-    assert_eq!(claim(&world, ours(), 50).await, Claim::Working);
-    assert_eq!(claim(&world, request("user/1/admin", "k", 8), 50).await, Claim::OtherRequest);
-    assert_eq!(claim(&world, request("user/2/admin", "k", 8), 50).await, Claim::Yours);
-    world.store.keep_answer(ours(), 201, b"made".to_vec()).await.unwrap();
-    assert_eq!(claim(&world, ours(), 60).await, done());
-    assert_eq!(claim(&world, request("user/1/admin", "k", 8), 60).await, Claim::OtherRequest);
-    assert_eq!(claim(&world, ours(), 999).await, done());
-    assert_eq!(claim(&world, request("user/1/admin", "k", 8), 1000).await, Claim::Yours);
+    let original = || request("user/1/admin", "k", 7);
+    assert_eq!(claim(&world, original(), 0).await, Claim::Acquired);
+    assert_eq!(claim(&world, original(), 50).await, Claim::InProgress);
+    assert_eq!(claim(&world, request("user/1/admin", "k", 8), 50).await, Claim::Mismatch);
+    assert_eq!(claim(&world, request("user/2/admin", "k", 8), 50).await, Claim::Acquired);
+    world.store.store_idempotent_response(original(), 201, b"made".to_vec()).await.unwrap();
+    assert_eq!(claim(&world, original(), 60).await, done());
+    assert_eq!(claim(&world, request("user/1/admin", "k", 8), 60).await, Claim::Mismatch);
+    assert_eq!(claim(&world, original(), 999).await, done());
+    assert_eq!(claim(&world, request("user/1/admin", "k", 8), 1000).await, Claim::Acquired);
 }
 
 #[tokio::test]
-async fn work_that_failed_took_too_long_or_died_with_the_server_may_be_done_again() {
+async fn released_stale_or_orphaned_claims_can_be_retaken() {
     let mut world = open().await;
-    let ours = || request("user/1/admin", "k", 7);
-    assert_eq!(claim(&world, ours(), 0).await, Claim::Yours);
-    world.store.release_answer(ours()).await.unwrap();
-    assert_eq!(claim(&world, ours(), 10).await, Claim::Yours);
-    assert_eq!(claim(&world, ours(), 109).await, Claim::Working);
-    assert_eq!(claim(&world, ours(), 110).await, Claim::Yours);
+    let original = || request("user/1/admin", "k", 7);
+    assert_eq!(claim(&world, original(), 0).await, Claim::Acquired);
+    world.store.release_idempotency_key(original()).await.unwrap();
+    assert_eq!(claim(&world, original(), 10).await, Claim::Acquired);
+    assert_eq!(claim(&world, original(), 109).await, Claim::InProgress);
+    assert_eq!(claim(&world, original(), 110).await, Claim::Acquired);
     world = world.restart(NOW);
-    assert_eq!(claim(&world, ours(), 111).await, Claim::Yours);
-    world.store.keep_answer(ours(), 201, b"made".to_vec()).await.unwrap();
+    assert_eq!(claim(&world, original(), 111).await, Claim::Acquired);
+    world.store.store_idempotent_response(original(), 201, b"made".to_vec()).await.unwrap();
     world = world.restart(NOW);
-    assert_eq!(claim(&world, ours(), 112).await, done());
+    assert_eq!(claim(&world, original(), 112).await, done());
 }
 
 #[tokio::test]
-async fn keys_are_bounded_swept_and_go_with_their_user() {
+async fn keys_are_bounded_swept_and_deleted_with_their_user() {
     let world = open().await;
     for number in 0..1001 {
         let request = request("user/1/admin", &format!("k{number}"), 7);
-        assert_eq!(claim(&world, request.clone(), number).await, Claim::Yours);
-        world.store.keep_answer(request, 201, b"made".to_vec()).await.unwrap();
+        assert_eq!(claim(&world, request.clone(), number).await, Claim::Acquired);
+        world.store.store_idempotent_response(request, 201, b"made".to_vec()).await.unwrap();
     }
     assert_eq!(claim(&world, request("user/1/admin", "k1000", 7), 1000).await, done());
-    assert_eq!(world.store.sweep_answers(UnixMillis(NOW.0 + 499)).await.unwrap(), 499);
+    assert_eq!(world.store.sweep_idempotency_keys(UnixMillis(NOW.0 + 499)).await.unwrap(), 499);
     user(&world.store, "admin", Role::Admin).await;
     let bob = user(&world.store, "bob", Role::Viewer).await;
-    let theirs = || request(&actor_of(bob.id, None, Role::Viewer), "k", 7);
-    assert_eq!(claim(&world, theirs(), 0).await, Claim::Yours);
+    let bobs_request = || request(&actor_of(bob.id, None, Role::Viewer), "k", 7);
+    assert_eq!(claim(&world, bobs_request(), 0).await, Claim::Acquired);
     world.store.delete_user("bob", Expected::Any, entry()).await.unwrap();
-    assert_eq!(claim(&world, theirs(), 1).await, Claim::Yours);
+    assert_eq!(claim(&world, bobs_request(), 1).await, Claim::Acquired);
 }

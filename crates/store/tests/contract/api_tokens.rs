@@ -1,4 +1,4 @@
-//! API tokens: what they may do, and when they stop.
+//! API token permissions and invalidation.
 
 use model::{ApiToken, Role, TokenHash, UnixMillis};
 use store::{Expected, NewApiToken, Store, StoreError, UserChange};
@@ -19,77 +19,77 @@ fn new(label: &str, role: Role, owner: &str) -> NewApiToken {
     }
 }
 
-async fn made(store: &Store, label: &str, role: Role, owner: &str) -> ApiToken {
+async fn create_token(store: &Store, label: &str, role: Role, owner: &str) -> ApiToken {
     store.create_api_token(new(label, role, owner), entry()).await.unwrap()
 }
 
-async fn may(store: &Store, label: &str) -> Option<Role> {
+async fn effective_role(store: &Store, label: &str) -> Option<Role> {
     store.api_access(TokenHash::of(label), NOW).await.unwrap().map(|access| access.role)
 }
 
 #[tokio::test]
-async fn a_token_may_do_what_it_was_made_for_and_never_more_than_its_owner() {
+async fn token_role_never_exceeds_its_owners() {
     let world = open().await;
     let store = &world.store;
     user(store, "admin", Role::Admin).await;
     user(store, "bob", Role::Operator).await;
-    made(store, "look", Role::Viewer, "bob").await;
-    made(store, "work", Role::Operator, "bob").await;
+    create_token(store, "look", Role::Viewer, "bob").await;
+    create_token(store, "work", Role::Operator, "bob").await;
     assert_eq!(
-        (may(store, "look").await, may(store, "work").await),
+        (effective_role(store, "look").await, effective_role(store, "work").await),
         (Some(Role::Viewer), Some(Role::Operator))
     );
     let demote = UserChange { role: Some(Role::Viewer), ..UserChange::default() };
     store.change_user("bob", demote, Expected::Any, entry()).await.unwrap();
-    assert_eq!(may(store, "work").await, Some(Role::Viewer));
-    assert_eq!(may(store, "unknown").await, None);
-    let nobody = store.create_api_token(new("x", Role::Viewer, "nobody"), entry()).await;
-    assert!(matches!(nobody, Err(StoreError::Missing(_))));
+    assert_eq!(effective_role(store, "work").await, Some(Role::Viewer));
+    assert_eq!(effective_role(store, "unknown").await, None);
+    let unknown_owner = store.create_api_token(new("x", Role::Viewer, "nobody"), entry()).await;
+    assert!(matches!(unknown_owner, Err(StoreError::Missing(_))));
 }
 
 #[tokio::test]
-async fn a_token_stops_when_it_is_revoked_expires_or_its_owner_is_disabled_or_goes() {
+async fn token_is_invalid_when_revoked_expired_or_its_owner_is_disabled_or_deleted() {
     let world = open().await;
     let store = &world.store;
     user(store, "admin", Role::Admin).await;
     user(store, "bob", Role::Operator).await;
     let short = NewApiToken { expires_at: Some(UnixMillis(NOW.0 + 1)), ..new("short", Role::Viewer, "bob") };
     store.create_api_token(short, entry()).await.unwrap();
-    assert_eq!(may(store, "short").await, Some(Role::Viewer));
+    assert_eq!(effective_role(store, "short").await, Some(Role::Viewer));
     let later = store.api_access(TokenHash::of("short"), UnixMillis(NOW.0 + 1)).await.unwrap();
     assert_eq!(later, None);
 
-    let token = made(store, "a", Role::Viewer, "bob").await;
+    let token = create_token(store, "a", Role::Viewer, "bob").await;
     let revoked = store.revoke_api_token(token.id, entry_at(7)).await.unwrap().unwrap();
     assert_eq!(revoked.revoked_at, Some(UnixMillis(7)));
     let again = store.revoke_api_token(token.id, entry_at(8)).await.unwrap().unwrap();
     assert_eq!(again.revoked_at, Some(UnixMillis(7)));
-    assert_eq!(may(store, "a").await, None);
+    assert_eq!(effective_role(store, "a").await, None);
 
-    made(store, "b", Role::Viewer, "bob").await;
+    create_token(store, "b", Role::Viewer, "bob").await;
     let disable = |disabled| UserChange { disabled: Some(disabled), ..UserChange::default() };
     store.change_user("bob", disable(true), Expected::Any, entry()).await.unwrap();
-    assert_eq!(may(store, "b").await, None);
+    assert_eq!(effective_role(store, "b").await, None);
     store.change_user("bob", disable(false), Expected::Any, entry()).await.unwrap();
-    assert_eq!(may(store, "b").await, Some(Role::Viewer));
+    assert_eq!(effective_role(store, "b").await, Some(Role::Viewer));
     store.delete_user("bob", Expected::Any, entry()).await.unwrap();
     // A user who gets the name later does not inherit the tokens.
     user(store, "bob", Role::Admin).await;
-    assert_eq!(may(store, "b").await, None);
+    assert_eq!(effective_role(store, "b").await, None);
     let listed: Vec<_> = store.api_tokens(Some("bob".into())).await.unwrap();
     assert_eq!(listed.iter().map(|token| token.label.as_str()).collect::<Vec<_>>(), ["b", "a", "short"]);
     assert!(store.api_tokens(Some("admin".into())).await.unwrap().is_empty());
 }
 
 #[tokio::test]
-async fn a_use_is_noted_once_a_minute() {
+async fn use_is_recorded_at_most_once_a_minute() {
     let world = open().await;
     let store = &world.store;
     user(store, "admin", Role::Admin).await;
-    let id = made(store, "a", Role::Viewer, "admin").await.id;
-    for (at, noted) in [(1_000_000, 1_000_000), (1_059_999, 1_000_000), (1_060_000, 1_060_000)] {
+    let id = create_token(store, "a", Role::Viewer, "admin").await.id;
+    for (at, recorded) in [(1_000_000, 1_000_000), (1_059_999, 1_000_000), (1_060_000, 1_060_000)] {
         store.touch_api_token(id, UnixMillis(at)).await.unwrap();
         let token = store.api_token(id).await.unwrap().unwrap();
-        assert_eq!(token.last_used_at, Some(UnixMillis(noted)));
+        assert_eq!(token.last_used_at, Some(UnixMillis(recorded)));
     }
 }

@@ -1,14 +1,15 @@
-//! Assignments, grants and overrides, what was decided about agents, and previews.
+//! Assignments, grants, overrides, placements and previews.
 
 use model::assignment::{Fault, FaultKind};
 use model::{
-    Assignment, AssignmentId, AssignmentState, ConfigState, Grant, Place, RevisionId, Selector, UnixMillis,
+    Assignment, AssignmentId, AssignmentState, ConfigPlacement, ConfigState, Grant, RevisionId, Selector,
+    UnixMillis,
 };
 use opamp_proto::AgentCapabilities;
 use opamp_proto::wire::AgentCapabilities as Bit;
 use store::{
-    AgentQuery, AssignmentChange, Changed, ConfigRow, Expected, Mark, Override, PreviewOutcome, PreviewQuery,
-    Seen, StoreError,
+    AgentQuery, AssignmentChange, ChangeOutcome, ConfigRow, Expected, Mark, Override, PreviewOutcome,
+    PreviewQuery, RevisionBase, StoreError,
 };
 
 use super::configs::revision;
@@ -52,9 +53,9 @@ fn grant(revision: RevisionId) -> Grant {
 async fn an_assignment_with_its_grants_survives_a_restart() {
     let world = open().await;
     let config = config(&world).await;
-    let made = world.store.create_assignment(new(&config), entry()).await.unwrap();
-    assert_eq!((made.id, made.version), (AssignmentId(1), 1));
-    let mut to = made.clone();
+    let created = world.store.create_assignment(new(&config), entry()).await.unwrap();
+    assert_eq!((created.id, created.version), (AssignmentId(1), 1));
+    let mut to = created.clone();
     to.batches = 1;
     to.state = AssignmentState::Paused;
     to.pause = Some(Fault { kind: FaultKind::Failed, agent: Some(uid(1)), text: "no such exporter".into() });
@@ -67,10 +68,10 @@ async fn an_assignment_with_its_grants_survives_a_restart() {
     assert_eq!(world.store.assignments().await.unwrap(), [Assignment { version: 2, ..to }]);
     let mut grants = world.store.grants().await.unwrap();
     grants.sort_by_key(|(_, uid, _)| *uid);
-    let expected = [1, 2].map(|n| (made.id, uid(n), grant(config.latest.id)));
+    let expected = [1, 2].map(|n| (created.id, uid(n), grant(config.latest.id)));
     assert_eq!(grants, expected);
 
-    let forgive = AssignmentChange { forgive: vec![uid(1)], ..AssignmentChange::of(changed) };
+    let forgive = AssignmentChange { ignore_failures: vec![uid(1)], ..AssignmentChange::of(changed) };
     let changed = world.store.change_assignment(forgive, entry()).await.unwrap().unwrap();
     assert_eq!(world.store.grants().await.unwrap().iter().filter(|(.., grant)| grant.forgiven).count(), 1);
     let settle = AssignmentChange { settle: true, ..AssignmentChange::of(changed) };
@@ -79,15 +80,15 @@ async fn an_assignment_with_its_grants_survives_a_restart() {
 }
 
 #[tokio::test]
-async fn of_two_changes_of_one_version_the_second_is_not_written() {
+async fn second_change_of_the_same_version_is_rejected() {
     let world = open().await;
     let config = config(&world).await;
-    let made = world.store.create_assignment(new(&config), entry()).await.unwrap();
-    let first = Assignment { priority: 1, ..made.clone() };
+    let created = world.store.create_assignment(new(&config), entry()).await.unwrap();
+    let first = Assignment { priority: 1, ..created.clone() };
     assert!(world.store.change_assignment(AssignmentChange::of(first), entry()).await.unwrap().is_some());
     let second = AssignmentChange {
         grant: vec![(uid(1), grant(config.latest.id))],
-        ..AssignmentChange::of(Assignment { priority: 2, ..made })
+        ..AssignmentChange::of(Assignment { priority: 2, ..created })
     };
     assert_eq!(world.store.change_assignment(second, entry()).await.unwrap(), None);
     assert_eq!(world.store.grants().await.unwrap(), []);
@@ -95,21 +96,27 @@ async fn of_two_changes_of_one_version_the_second_is_not_written() {
 }
 
 #[tokio::test]
-async fn what_is_assigned_or_pinned_cannot_be_removed() {
+async fn assigned_or_pinned_config_cannot_be_deleted() {
     let world = open().await;
     let config = config(&world).await;
-    let made = world.store.create_assignment(new(&config), entry()).await.unwrap();
+    let created = world.store.create_assignment(new(&config), entry()).await.unwrap();
     let pin = Override { uid: uid(1), revision: config.latest.id, created_by: "ada".into(), created_at: NOW };
     world.store.set_override(pin.clone(), entry()).await.unwrap();
-    assert_eq!(world.store.delete_config("web", Expected::Any, entry()).await.unwrap(), Changed::InUse(2));
-    assert!(world.store.delete_assignment(made.id, entry()).await.unwrap());
-    assert!(!world.store.delete_assignment(made.id, entry()).await.unwrap());
+    assert_eq!(
+        world.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
+        ChangeOutcome::InUse(2)
+    );
+    assert!(world.store.delete_assignment(created.id, entry()).await.unwrap());
+    assert!(!world.store.delete_assignment(created.id, entry()).await.unwrap());
     assert_eq!(world.store.overrides().await.unwrap(), std::slice::from_ref(&pin));
-    assert_eq!(world.store.delete_config("web", Expected::Any, entry()).await.unwrap(), Changed::InUse(1));
+    assert_eq!(
+        world.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
+        ChangeOutcome::InUse(1)
+    );
     assert!(world.store.remove_override(uid(1), entry()).await.unwrap());
     assert!(matches!(
         world.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
-        Changed::Done(_)
+        ChangeOutcome::Done(_)
     ));
     let late = world.store.set_override(pin, entry()).await;
     assert!(matches!(late, Err(StoreError::Missing(_))), "{late:?}");
@@ -119,15 +126,17 @@ async fn what_is_assigned_or_pinned_cannot_be_removed() {
     ));
 }
 
-/// Six agents: 1 and 2 in prod, 3 in prod and not configurable, 4 in prod and gone, 5 in prod and pinned, 6 in dev.
+/// Six agents: 1 and 2 in prod, 3 in prod and not configurable, 4 in prod and disconnected, 5 in prod and pinned, 6 in
+/// dev.
 async fn fleet() -> World {
     let world = open().await;
-    let able: AgentCapabilities = [Bit::ReportsStatus, Bit::AcceptsRemoteConfig].into_iter().collect();
+    let capabilities: AgentCapabilities =
+        [Bit::ReportsStatus, Bit::AcceptsRemoteConfig].into_iter().collect();
     for n in 1..=6 {
         let env = if n == 6 { "dev" } else { "prod" };
         world.enrol(n, &[("env", env), ("service.name", "x")]).await;
         let mut write = world.write(n);
-        write.capabilities = (n != 3).then_some(able);
+        write.capabilities = (n != 3).then_some(capabilities);
         write.mark = (n == 4).then_some(Mark::Disconnected(NOW));
         write.last_seen = UnixMillis(NOW.0 + 1);
         world.store.write_agents(vec![write]).await.unwrap();
@@ -135,21 +144,21 @@ async fn fleet() -> World {
     world
 }
 
-fn place(state: ConfigState, revision: Option<RevisionId>) -> Place {
-    Place { state, assignment: Some(AssignmentId(9)), revision, reason: "because".into() }
+fn new_placement(state: ConfigState, revision: Option<RevisionId>) -> ConfigPlacement {
+    ConfigPlacement { state, assignment: Some(AssignmentId(9)), revision, reason: "because".into() }
 }
 
 #[tokio::test]
-async fn lists_filter_by_what_was_decided() {
+async fn lists_filter_by_placement() {
     let world = fleet().await;
     let config = config(&world).await;
-    let places = vec![
-        (uid(1), place(ConfigState::Failed, Some(config.latest.id))),
-        (uid(2), place(ConfigState::InSync, Some(config.latest.id))),
-        (uid(3), place(ConfigState::NotConfigurable, None)),
-        (uid(99), place(ConfigState::InSync, None)),
+    let placements = vec![
+        (uid(1), new_placement(ConfigState::Failed, Some(config.latest.id))),
+        (uid(2), new_placement(ConfigState::InSync, Some(config.latest.id))),
+        (uid(3), new_placement(ConfigState::NotConfigurable, None)),
+        (uid(99), new_placement(ConfigState::InSync, None)),
     ];
-    world.store.place_agents(places.clone()).await.unwrap();
+    world.store.put_placements(placements.clone()).await.unwrap();
     let found = async |query: AgentQuery| {
         let page = world.store.list_agents(query).await.unwrap();
         page.items.iter().map(|agent| agent.uid.as_bytes()[15]).collect::<Vec<_>>()
@@ -160,17 +169,17 @@ async fn lists_filter_by_what_was_decided() {
     assert_eq!(found(AgentQuery { config: Some("web".into()), ..AgentQuery::default() }).await, [1, 2]);
     let assigned = AgentQuery { assignment: Some(AssignmentId(9)), ..AgentQuery::default() };
     assert_eq!(found(assigned).await, [1, 2, 3]);
-    assert_eq!(world.store.agent_place(uid(1)).await.unwrap().as_ref(), Some(&places[0].1));
-    assert_eq!(world.store.agent_places(vec![uid(2), uid(5)]).await.unwrap().len(), 1);
+    assert_eq!(world.store.agent_placement(uid(1)).await.unwrap().as_ref(), Some(&placements[0].1));
+    assert_eq!(world.store.agent_placements(vec![uid(2), uid(5)]).await.unwrap().len(), 1);
     let counts = world.store.config_counts().await.unwrap();
     assert_eq!((counts[&ConfigState::Unmanaged], counts[&ConfigState::InSync]), (3, 1));
     let row = world.store.config("web").await.unwrap().unwrap();
     assert_eq!((row.agents, row.assignments), (2, 0));
 }
 
-/// Another revision of the same configuration is written in a way of its own, and counts as what it is.
+/// A new revision of the same configuration takes a fast path, which must keep the counts correct.
 #[tokio::test]
-async fn agents_count_for_the_configuration_whose_revision_they_were_given_last() {
+async fn agents_count_towards_the_config_of_their_latest_placement() {
     let world = fleet().await;
     let first = config(&world).await;
     let other = world.store.create_config("other", "", revision(b"h3", "b: 1"), entry()).await.unwrap();
@@ -178,7 +187,7 @@ async fn agents_count_for_the_configuration_whose_revision_they_were_given_last(
         .store
         .add_revision(
             "web",
-            Seen { revision: None, versions: Expected::Any },
+            RevisionBase { revision: None, versions: Expected::Any },
             revision(b"h2", "a: 2"),
             entry(),
         )
@@ -192,32 +201,46 @@ async fn agents_count_for_the_configuration_whose_revision_they_were_given_last(
     };
     let (web, none) = (first.latest.id, ConfigState::NotConfigurable);
     let steps = [
-        (place(ConfigState::InSync, Some(web)), [0, 1]),
-        (place(ConfigState::InSync, Some(second)), [0, 1]),
-        (Place { reason: "otherwise".into(), ..place(ConfigState::InSync, Some(second)) }, [0, 1]),
-        (place(ConfigState::Offered, Some(web)), [0, 1]),
-        (place(ConfigState::Offered, Some(other.latest.id)), [1, 0]),
-        (place(ConfigState::InSync, Some(web)), [0, 1]),
-        (place(none, None), [0, 0]),
-        (place(none, Some(web)), [0, 1]),
+        (new_placement(ConfigState::InSync, Some(web)), [0, 1]),
+        (new_placement(ConfigState::InSync, Some(second)), [0, 1]),
+        (
+            ConfigPlacement {
+                reason: "otherwise".into(),
+                ..new_placement(ConfigState::InSync, Some(second))
+            },
+            [0, 1],
+        ),
+        (new_placement(ConfigState::Offered, Some(web)), [0, 1]),
+        (new_placement(ConfigState::Offered, Some(other.latest.id)), [1, 0]),
+        (new_placement(ConfigState::InSync, Some(web)), [0, 1]),
+        (new_placement(none, None), [0, 0]),
+        (new_placement(none, Some(web)), [0, 1]),
     ];
-    for (place, agents) in steps {
-        world.store.place_agents(vec![(uid(1), place.clone()), (uid(99), place.clone())]).await.unwrap();
-        assert_eq!(world.store.agent_place(uid(1)).await.unwrap().as_ref(), Some(&place));
+    for (placement, agents) in steps {
+        world
+            .store
+            .put_placements(vec![(uid(1), placement.clone()), (uid(99), placement.clone())])
+            .await
+            .unwrap();
+        assert_eq!(world.store.agent_placement(uid(1)).await.unwrap().as_ref(), Some(&placement));
         assert_eq!(
             counts().await,
             [("other".to_owned(), agents[0]), ("web".to_owned(), agents[1])],
-            "{place:?}"
+            "{placement:?}"
         );
     }
 }
 
 #[tokio::test]
-async fn a_preview_says_who_gets_it_and_who_does_not_and_why() {
+async fn preview_reports_each_agents_outcome() {
     let world = fleet().await;
     let config = config(&world).await;
     let revision = config.latest.id;
-    world.store.place_agents(vec![(uid(2), place(ConfigState::InSync, Some(revision)))]).await.unwrap();
+    world
+        .store
+        .put_placements(vec![(uid(2), new_placement(ConfigState::InSync, Some(revision)))])
+        .await
+        .unwrap();
     let pin = Override { uid: uid(5), revision, created_by: "ada".into(), created_at: NOW };
     world.store.set_override(pin, entry()).await.unwrap();
     let query = PreviewQuery {
@@ -229,45 +252,59 @@ async fn a_preview_says_who_gets_it_and_who_does_not_and_why() {
         limit: 100,
     };
     let preview = world.store.preview(query.clone()).await.unwrap();
-    let counts = [preview.matched, preview.gets, preview.has, preview.offline, preview.not_configurable];
+    let counts = [
+        preview.matched,
+        preview.would_apply,
+        preview.already_applied,
+        preview.offline,
+        preview.not_configurable,
+    ];
     assert_eq!(counts, [5, 1, 1, 1, 1]);
     assert_eq!((preview.overridden, preview.outranked), (1, 0));
-    let named: Vec<_> = preview.agents.iter().map(|one| (one.uid.as_bytes()[15], one.outcome)).collect();
+    let listed: Vec<_> =
+        preview.agents.iter().map(|agent| (agent.uid.as_bytes()[15], agent.outcome)).collect();
     use PreviewOutcome as O;
     assert_eq!(
-        named,
-        [(1, O::Gets), (4, O::Offline), (2, O::Has), (3, O::NotConfigurable), (5, O::Overridden)]
+        listed,
+        [
+            (1, O::WouldApply),
+            (4, O::Offline),
+            (2, O::AlreadyApplied),
+            (3, O::NotConfigurable),
+            (5, O::Overridden)
+        ]
     );
-    assert_eq!(preview.agents[2].now.as_ref().and_then(|place| place.revision), Some(revision));
+    assert_eq!(preview.agents[2].current.as_ref().and_then(|place| place.revision), Some(revision));
     let few = world.store.preview(PreviewQuery { limit: 1, ..query.clone() }).await.unwrap();
-    assert_eq!((few.matched, few.agents.len(), few.agents[0].outcome), (5, 1, O::Gets));
+    assert_eq!((few.matched, few.agents.len(), few.agents[0].outcome), (5, 1, O::WouldApply));
 
     let stronger = vec![(AssignmentId(3), Selector::parse("service.name=x").unwrap())];
     let outranked = world.store.preview(PreviewQuery { stronger, ..query }).await.unwrap();
-    assert_eq!((outranked.outranked, outranked.gets), (4, 0));
+    assert_eq!((outranked.outranked, outranked.would_apply), (4, 0));
     assert!(outranked.agents.iter().any(|one| one.outcome == O::Outranked(AssignmentId(3))));
 }
 
 #[tokio::test]
-async fn retention_spares_the_revisions_that_are_assigned_pinned_were_assigned_lately_or_a_rollback_needs() {
+async fn retention_keeps_assigned_pinned_recent_and_rollback_revisions() {
     let world = open().await;
     let (store, config) = (&world.store, config(&world).await);
     for number in 2..=12_u8 {
-        let seen = Seen { revision: None, versions: Expected::Any };
-        store.add_revision("web", seen, revision(&[number], &format!("a: {number}")), entry()).await.unwrap();
+        let base = RevisionBase { revision: None, versions: Expected::Any };
+        store.add_revision("web", base, revision(&[number], &format!("a: {number}")), entry()).await.unwrap();
     }
     let id = async |number| store.revision(config.id, number).await.unwrap().unwrap().0.id;
     let day = |number: u64| NOW.after(std::time::Duration::from_hours(number * 24));
     let assignment = Assignment { settled: Some(id(8).await), target: Some(id(10).await), ..new(&config) };
-    let made = store.create_assignment(assignment, entry()).await.unwrap();
-    let change = AssignmentChange { grant: vec![(uid(1), grant(id(5).await))], ..AssignmentChange::of(made) };
+    let created = store.create_assignment(assignment, entry()).await.unwrap();
+    let change =
+        AssignmentChange { grant: vec![(uid(1), grant(id(5).await))], ..AssignmentChange::of(created) };
     let before = serde_json::json!({ "revision": 2, "settled_revision": null });
     let moved = store::AuditEntry::of_system(day(90), "assignment.set-revision", "assignment/1");
     store.change_assignment(change, moved.with(Some(before), None)).await.unwrap().unwrap();
     let pin = Override { uid: uid(2), revision: id(4).await, created_by: "ada".into(), created_at: NOW };
     store.set_override(pin, entry()).await.unwrap();
 
-    let left = async |retention, on| {
+    let remaining = async |retention, on| {
         store.prune_history(retention, day(on)).await.unwrap();
         let mut numbers = Vec::new();
         for number in 1..=12 {
@@ -277,10 +314,10 @@ async fn retention_spares_the_revisions_that_are_assigned_pinned_were_assigned_l
     };
     let days = |count: u64| Some(std::time::Duration::from_hours(count * 24));
     let month = store::Retention { revisions: days(30), audit: days(1), ..Default::default() };
-    assert_eq!(left(store::Retention::default(), 200).await, Vec::from_iter(1..=12));
-    assert_eq!(left(month, 29).await, Vec::from_iter(1..=12));
+    assert_eq!(remaining(store::Retention::default(), 200).await, Vec::from_iter(1..=12));
+    assert_eq!(remaining(month, 29).await, Vec::from_iter(1..=12));
     for on in [100, 101] {
-        assert_eq!(left(month, on).await, [2, 4, 5, 7, 8, 9, 10, 12]);
+        assert_eq!(remaining(month, on).await, [2, 4, 5, 7, 8, 9, 10, 12]);
     }
-    assert_eq!(left(month, 200).await, [4, 5, 7, 8, 9, 10, 12]);
+    assert_eq!(remaining(month, 200).await, [4, 5, 7, 8, 9, 10, 12]);
 }

@@ -1,4 +1,4 @@
-//! The audit trail: an entry for each change, none for what did not happen.
+//! The audit log has one entry per change, and none for failed changes or no-ops.
 
 use model::{Role, TokenHash};
 use serde_json::json;
@@ -23,15 +23,14 @@ async fn a_change_and_its_entry_are_written_together_or_not_at_all() {
     user(store, "admin", Role::Admin).await;
     let before = newest(store, AuditQuery::default()).await.len();
     let change = UserChange { password_hash: Some("$secret".into()), ..UserChange::default() };
-    let told = entry(5, "eve", "user.change", "user/admin");
-    store.change_user("admin", change, Expected::Any, told.clone()).await.unwrap();
+    let audit_entry = entry(5, "eve", "user.change", "user/admin");
+    store.change_user("admin", change, Expected::Any, audit_entry.clone()).await.unwrap();
     let disable = UserChange { disabled: Some(true), ..UserChange::default() };
-    store.change_user("admin", disable, Expected::Any, told.clone()).await.unwrap_err();
-    store.delete_session(TokenHash::of("no such session"), told).await.unwrap();
-    let trail = newest(store, AuditQuery::default()).await;
-    assert_eq!(trail.len(), before + 1);
-    let AuditRecord { id: _, at, actor_kind, actor, address, action, object, before, after } =
-        trail[0].clone();
+    store.change_user("admin", disable, Expected::Any, audit_entry.clone()).await.unwrap_err();
+    store.delete_session(TokenHash::of("no such session"), audit_entry).await.unwrap();
+    let log = newest(store, AuditQuery::default()).await;
+    assert_eq!(log.len(), before + 1);
+    let AuditRecord { id: _, at, actor_kind, actor, address, action, object, before, after } = log[0].clone();
     assert_eq!(
         (at.0, actor_kind.as_str(), actor.as_str(), address.as_str()),
         (5, "user", "eve", "192.0.2.1")
@@ -39,11 +38,11 @@ async fn a_change_and_its_entry_are_written_together_or_not_at_all() {
     assert_eq!((action.as_str(), object.as_str()), ("user.change", "user/admin"));
     assert_eq!(before, Some(json!({ "role": "admin", "disabled": false })));
     assert_eq!(after, Some(json!({ "role": "admin", "disabled": false, "password": "changed" })));
-    assert!(!format!("{trail:?}").contains("$secret"));
+    assert!(!format!("{log:?}").contains("$secret"));
 }
 
 #[tokio::test]
-async fn the_trail_is_filtered_by_actor_action_object_and_time_and_read_from_both_ends() {
+async fn log_is_filtered_by_actor_action_object_and_time_in_both_orders() {
     let world = open().await;
     let store = &world.store;
     let start = newest(store, AuditQuery::default()).await[0].id;
@@ -64,7 +63,7 @@ async fn the_trail_is_filtered_by_actor_action_object_and_time_and_read_from_bot
     }
     let some = |text: &str| Some(text.to_owned());
     let all = AuditQuery::default;
-    for (query, wanted) in [
+    for (query, expected) in [
         (AuditQuery { actor: some("ann"), ..all() }, vec![4, 3, 1]),
         (AuditQuery { action: some("user"), ..all() }, vec![4, 2, 1]),
         (AuditQuery { action: some("user.create"), ..all() }, vec![2, 1]),
@@ -75,9 +74,9 @@ async fn the_trail_is_filtered_by_actor_action_object_and_time_and_read_from_bot
     ] {
         let found = newest(store, query.clone()).await;
         let found: Vec<_> = found.iter().map(|record| record.at.0).filter(|at| *at < 9).collect();
-        assert_eq!(found, wanted, "{query:?}");
+        assert_eq!(found, expected, "{query:?}");
         let counted = store.audit_count(query.clone()).await.unwrap();
-        assert!(counted >= wanted.len() as u64, "{query:?}");
+        assert!(counted >= expected.len() as u64, "{query:?}");
     }
     let forward = store.audit(all(), AuditOrder::OldestAfter(start), 2).await.unwrap();
     assert_eq!(forward.iter().map(|record| record.at.0).collect::<Vec<_>>(), [1, 2]);
@@ -86,7 +85,7 @@ async fn the_trail_is_filtered_by_actor_action_object_and_time_and_read_from_bot
 }
 
 #[tokio::test]
-async fn a_search_needs_every_word_takes_it_literally_and_skips_masked_details() {
+async fn search_matches_all_words_literally_and_skips_masked_details() {
     let world = open().await;
     for (at, action, object, after) in [
         (1, "project.deploy", "project/shop", json!({ "message": "It's 100% Faster" })),
@@ -95,7 +94,7 @@ async fn a_search_needs_every_word_takes_it_literally_and_skips_masked_details()
     ] {
         world.store.record_action(entry(at, "Ann", action, object).with(None, Some(after))).await.unwrap();
     }
-    for (text, masked, wanted) in [
+    for (text, masked, expected) in [
         ("SHOP ann", &[][..], &[2, 1][..]),
         ("shop faster it's", &[], &[1]),
         ("%", &[], &[1]),
@@ -107,7 +106,7 @@ async fn a_search_needs_every_word_takes_it_literally_and_skips_masked_details()
         let words = text.split(' ').map(str::to_owned).collect();
         let query = AuditQuery { words, masked, ..AuditQuery::default() };
         let found: Vec<_> = newest(&world.store, query.clone()).await.iter().map(|it| it.at.0).collect();
-        assert_eq!(found, wanted, "{text}");
-        assert_eq!(world.store.audit_count(query).await.unwrap(), wanted.len() as u64, "{text}");
+        assert_eq!(found, expected, "{text}");
+        assert_eq!(world.store.audit_count(query).await.unwrap(), expected.len() as u64, "{text}");
     }
 }

@@ -53,7 +53,7 @@ async fn selections_too_large_for_lookups_are_counted_and_paged() {
         ("mod!=1", 2250, ["0003", "0004"]),
         ("mod=1", 750, ["0009", "0013"]),
     ] {
-        // With a filter that every agent passes, the list is made by reading the table.
+        // A filter that every agent passes forces a table scan.
         for state in [None, Some(ConnectionState::Connected)] {
             let selector = Selector::parse(selector).unwrap();
             let query = AgentQuery { selector, state, limit: 2, ..AgentQuery::default() };

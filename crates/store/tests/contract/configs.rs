@@ -1,11 +1,11 @@
 //! Configurations and revisions.
 
-use store::{Added, Changed, Expected, NewRevision, Seen, StoreError, StoredFile};
+use store::{AddRevisionOutcome, ChangeOutcome, Expected, NewRevision, RevisionBase, StoreError, StoredFile};
 
 use super::world::{NOW, entry, open};
 
-fn seen(revision: Option<u32>) -> Seen {
-    Seen { revision, versions: Expected::Any }
+fn based_on_revision(revision: Option<u32>) -> RevisionBase {
+    RevisionBase { revision, versions: Expected::Any }
 }
 
 pub(crate) fn revision(hash: &[u8], body: &str) -> NewRevision {
@@ -22,10 +22,11 @@ pub(crate) fn revision(hash: &[u8], body: &str) -> NewRevision {
 #[tokio::test]
 async fn s9_a_revision_keeps_names_types_and_content_over_a_restart() {
     let world = open().await;
-    let made = world.store.create_config("web", "servers", revision(b"h1", "a: 1"), entry()).await.unwrap();
-    assert_eq!((made.name.as_str(), made.latest.number, made.version), ("web", 1, 1));
+    let created =
+        world.store.create_config("web", "servers", revision(b"h1", "a: 1"), entry()).await.unwrap();
+    assert_eq!((created.name.as_str(), created.latest.number, created.version), ("web", 1, 1));
     let world = world.restart(NOW);
-    let (row, files) = world.store.revision(made.id, 1).await.unwrap().unwrap();
+    let (row, files) = world.store.revision(created.id, 1).await.unwrap().unwrap();
     assert_eq!((row.author.as_str(), row.message.as_str(), &row.hash[..]), ("ada", "says a: 1", &b"h1"[..]));
     assert_eq!(files, revision(b"h1", "a: 1").files);
     let (name, by_id, _) = world.store.revision_by_id(row.id).await.unwrap().unwrap();
@@ -33,11 +34,11 @@ async fn s9_a_revision_keeps_names_types_and_content_over_a_restart() {
 }
 
 #[tokio::test]
-async fn a_name_is_taken_once() {
+async fn config_names_are_unique() {
     let world = open().await;
     world.store.create_config("web", "", revision(b"h1", "a: 1"), entry()).await.unwrap();
-    let again = world.store.create_config("web", "", revision(b"h2", "a: 2"), entry()).await;
-    assert!(matches!(again, Err(StoreError::Exists(_))));
+    let duplicate = world.store.create_config("web", "", revision(b"h2", "a: 2"), entry()).await;
+    assert!(matches!(duplicate, Err(StoreError::Exists(_))));
 }
 
 #[tokio::test]
@@ -45,14 +46,18 @@ async fn a_revision_based_on_an_older_one_is_not_written() {
     let world = open().await;
     world.store.create_config("web", "", revision(b"h1", "a: 1"), entry()).await.unwrap();
     let add = async |based_on, hash: &[u8]| {
-        world.store.add_revision("web", seen(based_on), revision(hash, "a: 2"), entry()).await.unwrap()
+        world
+            .store
+            .add_revision("web", based_on_revision(based_on), revision(hash, "a: 2"), entry())
+            .await
+            .unwrap()
     };
-    assert!(matches!(add(Some(1), b"h2").await, Some(Added::Revision(row)) if row.number == 2));
-    assert!(matches!(add(Some(1), b"h3").await, Some(Added::Outdated(row)) if row.number == 2));
-    assert!(matches!(add(None, b"h2").await, Some(Added::Unchanged(row)) if row.number == 2));
-    assert!(matches!(add(None, b"h3").await, Some(Added::Revision(row)) if row.number == 3));
+    assert!(matches!(add(Some(1), b"h2").await, Some(AddRevisionOutcome::Revision(row)) if row.number == 2));
+    assert!(matches!(add(Some(1), b"h3").await, Some(AddRevisionOutcome::Outdated(row)) if row.number == 2));
+    assert!(matches!(add(None, b"h2").await, Some(AddRevisionOutcome::Unchanged(row)) if row.number == 2));
+    assert!(matches!(add(None, b"h3").await, Some(AddRevisionOutcome::Revision(row)) if row.number == 3));
     assert_eq!(
-        world.store.add_revision("none", seen(None), revision(b"h", ""), entry()).await.unwrap(),
+        world.store.add_revision("none", based_on_revision(None), revision(b"h", ""), entry()).await.unwrap(),
         None
     );
     let config = world.store.config("web").await.unwrap().unwrap();
@@ -84,11 +89,18 @@ async fn a_change_of_an_older_version_is_refused() {
     let world = open().await;
     world.store.create_config("web", "old", revision(b"h1", ""), entry()).await.unwrap();
     let one = |version| Expected::OneOf(vec![version]);
-    let describe =
-        async |version| world.store.describe_config("web", "new", one(version), entry()).await.unwrap();
-    assert!(matches!(describe(1).await, Changed::Done(row) if row.description == "new"));
-    assert_eq!(describe(1).await, Changed::Meanwhile);
-    assert_eq!(world.store.delete_config("web", one(1), entry()).await.unwrap(), Changed::Meanwhile);
-    assert!(matches!(world.store.delete_config("web", one(2), entry()).await.unwrap(), Changed::Done(_)));
-    assert_eq!(world.store.delete_config("web", Expected::Any, entry()).await.unwrap(), Changed::Unknown);
+    let describe = async |version| {
+        world.store.set_config_description("web", "new", one(version), entry()).await.unwrap()
+    };
+    assert!(matches!(describe(1).await, ChangeOutcome::Done(row) if row.description == "new"));
+    assert_eq!(describe(1).await, ChangeOutcome::Conflict);
+    assert_eq!(world.store.delete_config("web", one(1), entry()).await.unwrap(), ChangeOutcome::Conflict);
+    assert!(matches!(
+        world.store.delete_config("web", one(2), entry()).await.unwrap(),
+        ChangeOutcome::Done(_)
+    ));
+    assert_eq!(
+        world.store.delete_config("web", Expected::Any, entry()).await.unwrap(),
+        ChangeOutcome::Unknown
+    );
 }

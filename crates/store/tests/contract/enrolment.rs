@@ -1,4 +1,4 @@
-//! Who may come in, and with which credential.
+//! Enrolment and credential binding.
 
 use model::{TokenHash, UnixMillis};
 use store::{EnrolOutcome, Enrolment, Mark, NewCredential};
@@ -22,7 +22,7 @@ async fn an_agent_is_bound_to_the_credential_that_enrolled_it() {
 }
 
 #[tokio::test]
-async fn a_revoked_credential_serves_nobody_and_lets_go_of_its_agents() {
+async fn revoked_credential_rejects_all_agents_and_releases_their_bindings() {
     let mut world = open().await;
     world.enrol(1, &[]).await;
     let first = world.credential;
@@ -37,7 +37,7 @@ async fn a_revoked_credential_serves_nobody_and_lets_go_of_its_agents() {
 }
 
 #[tokio::test]
-async fn an_expired_credential_serves_the_agents_that_it_enrolled_and_no_other() {
+async fn expired_credential_accepts_only_its_enrolled_agents() {
     let mut world = open().await;
     let end = UnixMillis(NOW.0 + 100);
     let new =
@@ -50,7 +50,7 @@ async fn an_expired_credential_serves_the_agents_that_it_enrolled_and_no_other()
 }
 
 #[tokio::test]
-async fn a_batch_is_answered_one_by_one_also_when_it_names_an_agent_twice() {
+async fn batch_has_one_outcome_per_entry_even_with_duplicates() {
     let world = open().await;
     let enrolment = |n| Enrolment { credential: world.credential, now: NOW, first: world.session(n, 1, NOW) };
     let mut batch = vec![enrolment(1), enrolment(1), enrolment(2)];
@@ -64,11 +64,11 @@ async fn a_batch_is_answered_one_by_one_also_when_it_names_an_agent_twice() {
 }
 
 #[tokio::test]
-async fn many_enrolments_at_once_are_all_done() {
+async fn concurrent_enrolments_all_succeed() {
     let world = open().await;
     let calls: Vec<_> = (1..=60u8)
         .map(|n| {
-            let first = store::AgentWrite { mark: Some(Mark::Heard), ..world.session(n, 1, NOW) };
+            let first = store::AgentWrite { mark: Some(Mark::Resumed), ..world.session(n, 1, NOW) };
             let enrolment = Enrolment { credential: world.credential, now: NOW, first };
             let store = world.store.clone();
             tokio::spawn(async move { store.enrol(vec![enrolment]).await })
@@ -81,13 +81,13 @@ async fn many_enrolments_at_once_are_all_done() {
     assert_eq!(world.store.credential(world.credential).await.unwrap().unwrap().agents, 60);
 }
 
-/// Calls that share a transaction share its end, where the index is written and replacements are looked for.
+/// Calls in one transaction share its flush, which updates the index and looks for replacements.
 #[tokio::test]
-async fn agents_that_come_in_calls_of_their_own_are_found_and_replace_others() {
+async fn concurrently_enrolled_agents_are_indexed_and_detected_as_replacements() {
     let world = open().await;
     world.enrol(1, &[("service.name", "otelcol"), ("host.name", "h1")]).await;
-    let gone = store::AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..world.write(1) };
-    world.store.write_agents(vec![gone]).await.unwrap();
+    let disconnect = store::AgentWrite { mark: Some(Mark::Disconnected(NOW)), ..world.write(1) };
+    world.store.write_agents(vec![disconnect]).await.unwrap();
     let world = std::sync::Arc::new(world);
     let calls: Vec<_> = (1..=50u8)
         .map(|n| {
@@ -105,7 +105,7 @@ async fn agents_that_come_in_calls_of_their_own_are_found_and_replace_others() {
     let selector = model::Selector::parse("service.name=otelcol,host.name in (h1,h7)").unwrap();
     let query = store::AgentQuery { selector, ..store::AgentQuery::default() };
     let found: Vec<_> =
-        world.store.list_agents(query).await.unwrap().items.iter().map(|one| one.uid).collect();
+        world.store.list_agents(query).await.unwrap().items.iter().map(|agent| agent.uid).collect();
     assert_eq!(found.len(), 2);
     assert!(found.contains(&uid(101)) && found.contains(&uid(107)));
     let old = world.store.get_agent(uid(1)).await.unwrap().unwrap();
@@ -133,9 +133,9 @@ async fn a_token_gives_its_agents_labels_and_its_own_expiry() {
     assert_eq!(store.target_agents(selector, None, true).await.unwrap(), [uid(2), uid(3), uid(4)]);
     assert_eq!(store.agents_of_token(token.id, "a".into()).await.unwrap().len(), 3);
 
-    let gone =
+    let disconnect =
         |(n, at)| store::AgentWrite { mark: Some(Mark::Disconnected(UnixMillis(at))), ..world.write(n) };
-    store.write_agents([(1, 10), (2, 10), (3, 500)].map(gone).to_vec()).await.unwrap();
+    store.write_agents([(1, 10), (2, 10), (3, 500)].map(disconnect).to_vec()).await.unwrap();
     let expire = |since, now| store.expire_ephemeral_agents((UnixMillis(since), UnixMillis(now)), 10);
     assert_eq!(expire(150, 200).await.unwrap(), [], "the server has only just started");
     assert_eq!(expire(0, 200).await.unwrap(), [uid(2)]);

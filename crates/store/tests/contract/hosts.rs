@@ -1,4 +1,4 @@
-//! Hosts: joins happen once, tokens overlap as they should, generations only rise.
+//! Hosts: single-use joins, token rotation overlap and increasing generations.
 
 use host_proto::id::HostId;
 use host_proto::inventory::Inventory;
@@ -7,7 +7,7 @@ use host_proto::server::Ratchet;
 use model::hosting::JoinTokenState;
 use model::{TokenHash, UnixMillis};
 use store::audit::AuditEntry;
-use store::{HostSession, JoinAttempt, Joined, NewJoinToken, Store, Unless};
+use store::{HostSession, JoinAttempt, JoinOutcome, NewJoinToken, RemovalGuard, Store};
 
 use super::world::open;
 
@@ -39,7 +39,7 @@ fn attempt(token: &str, machine: &str, number: u8) -> JoinAttempt {
         wg_public_key: format!("k-{machine}"),
         facts: Facts::default(),
         agent_version: "0.1.0".to_owned(),
-        wished_name: "web".to_owned(),
+        requested_name: "web".to_owned(),
         new_id: id(number),
         host_token: TokenHash::of(&format!("host-{number}")),
         mesh: "10.98.0.0/29".parse().unwrap(),
@@ -48,70 +48,75 @@ fn attempt(token: &str, machine: &str, number: u8) -> JoinAttempt {
 }
 
 #[tokio::test]
-async fn join_3_a_token_makes_one_host_and_join_7_another_machine_is_a_duplicate() {
+async fn join_3_token_joins_one_host_and_join_7_another_machine_is_a_duplicate() {
     let world = open().await;
     token(&world.store, "t").await;
-    let Joined::Host { host, again: false } = world.store.join(attempt("t", "m1", 1), entry()).await.unwrap()
+    let JoinOutcome::Host { host, is_retry: false } =
+        world.store.join(attempt("t", "m1", 1), entry()).await.unwrap()
     else {
         panic!("did not join")
     };
     assert_eq!((host.id.clone(), host.name.as_str()), (id(1), "web"));
     let second = world.store.join(attempt("t", "m2", 2), entry()).await.unwrap();
-    assert_eq!(second, Joined::Duplicate(id(1)));
-    // Nor does another agent on the same machine, and the token of the first one works on.
+    assert_eq!(second, JoinOutcome::Duplicate(id(1)));
+    // Another agent on the same machine is rejected too, and the first one's token stays valid.
     let mut other = attempt("t", "m1", 2);
     other.instance_id = "another".to_owned();
-    assert_eq!(world.store.join(other, entry()).await.unwrap(), Joined::Duplicate(id(1)));
-    let good = world.store.host_of_token(TokenHash::of("host-1"), UnixMillis(11)).await.unwrap();
-    assert!(good.is_some_and(|link| link.host.instance_id == "i-m1"));
+    assert_eq!(world.store.join(other, entry()).await.unwrap(), JoinOutcome::Duplicate(id(1)));
+    let authenticated = world.store.host_of_token(TokenHash::of("host-1"), UnixMillis(11)).await.unwrap();
+    assert!(authenticated.is_some_and(|link| link.host.instance_id == "i-m1"));
     assert_eq!(world.store.hosts().await.unwrap().len(), 1);
     let tokens = world.store.join_tokens(10).await.unwrap();
     assert_eq!(tokens[0].state(UnixMillis(11)), JoinTokenState::Used);
 }
 
 #[tokio::test]
-async fn join_8_the_same_machine_that_asks_again_gets_another_token_and_the_first_one_ends() {
+async fn join_8_retried_join_issues_a_new_host_token_and_revokes_the_first() {
     let world = open().await;
     token(&world.store, "t").await;
     world.store.join(attempt("t", "m1", 1), entry()).await.unwrap();
-    let mut again = attempt("t", "m1", 2);
-    again.now = UnixMillis(20);
-    let Joined::Host { host, again: true } = world.store.join(again.clone(), entry()).await.unwrap() else {
+    let mut retry = attempt("t", "m1", 2);
+    retry.now = UnixMillis(20);
+    let JoinOutcome::Host { host, is_retry: true } = world.store.join(retry.clone(), entry()).await.unwrap()
+    else {
         panic!("did not join again")
     };
     assert_eq!(host.id, id(1));
     let now = UnixMillis(21);
     assert!(world.store.host_of_token(TokenHash::of("host-1"), now).await.unwrap().is_none());
     assert!(world.store.host_of_token(TokenHash::of("host-2"), now).await.unwrap().is_some());
-    again.now = UnixMillis(1000);
-    assert_eq!(world.store.join(again, entry()).await.unwrap(), Joined::Expired);
+    retry.now = UnixMillis(1000);
+    assert_eq!(world.store.join(retry, entry()).await.unwrap(), JoinOutcome::Expired);
 }
 
 #[tokio::test]
-async fn join_9_revoked_and_late_tokens_and_machines_that_are_hosts_already_do_not_join() {
+async fn join_9_revoked_or_expired_tokens_and_existing_hosts_cannot_join() {
     let world = open().await;
     for text in ["a", "b", "c"] {
         token(&world.store, text).await;
     }
     world.store.join(attempt("a", "m1", 1), entry()).await.unwrap();
-    assert_eq!(world.store.join(attempt("b", "m1", 2), entry()).await.unwrap(), Joined::Duplicate(id(1)));
+    assert_eq!(
+        world.store.join(attempt("b", "m1", 2), entry()).await.unwrap(),
+        JoinOutcome::Duplicate(id(1))
+    );
     let newest = world.store.join_tokens(1).await.unwrap().remove(0);
     world.store.revoke_join_token(newest.id, UnixMillis(5), entry()).await.unwrap();
-    assert_eq!(world.store.join(attempt("c", "m2", 3), entry()).await.unwrap(), Joined::Invalid);
+    assert_eq!(world.store.join(attempt("c", "m2", 3), entry()).await.unwrap(), JoinOutcome::Invalid);
     let mut late = attempt("b", "m2", 3);
     late.now = UnixMillis(1000);
-    assert_eq!(world.store.join(late, entry()).await.unwrap(), Joined::Expired);
-    assert_eq!(world.store.join(attempt("no", "m2", 3), entry()).await.unwrap(), Joined::Invalid);
+    assert_eq!(world.store.join(late, entry()).await.unwrap(), JoinOutcome::Expired);
+    assert_eq!(world.store.join(attempt("no", "m2", 3), entry()).await.unwrap(), JoinOutcome::Invalid);
 }
 
 #[tokio::test]
-async fn join_9_a_used_token_of_a_removed_host_joins_nobody() {
+async fn join_9_used_token_of_a_removed_host_is_invalid() {
     let world = open().await;
     token(&world.store, "t").await;
     world.store.join(attempt("t", "m1", 1), entry()).await.unwrap();
-    world.store.remove_host(id(1), Unless::Used, entry()).await.unwrap();
+    world.store.remove_host(id(1), RemovalGuard::AnyResource, entry()).await.unwrap();
     for machine in ["m1", "m2"] {
-        assert_eq!(world.store.join(attempt("t", machine, 2), entry()).await.unwrap(), Joined::Invalid);
+        assert_eq!(world.store.join(attempt("t", machine, 2), entry()).await.unwrap(), JoinOutcome::Invalid);
     }
     assert!(world.store.hosts().await.unwrap().is_empty());
 }
@@ -123,22 +128,22 @@ async fn token_2_the_old_token_works_until_its_grace_is_over() {
     world.store.join(attempt("t", "m1", 1), entry()).await.unwrap();
     let (old, new) = (TokenHash::of("host-1"), TokenHash::of("new"));
     world.store.offer_host_token(id(1), new, UnixMillis(50)).await.unwrap();
-    let good = |token, now| world.store.host_of_token(token, UnixMillis(now));
-    assert!(good(old, 1_000_000).await.unwrap().is_some(), "not confirmed: the old one stays");
+    let authenticated = |token, now| world.store.host_of_token(token, UnixMillis(now));
+    assert!(authenticated(old, 1_000_000).await.unwrap().is_some(), "not confirmed: the old one stays");
     assert!(
-        good(new, 60).await.unwrap().is_some(),
+        authenticated(new, 60).await.unwrap().is_some(),
         "a crash before the confirmation leaves a token that works"
     );
     assert!(world.store.confirm_host_token(id(1), new, UnixMillis(60), UnixMillis(600_060)).await.unwrap());
-    assert!(good(old, 600_059).await.unwrap().is_some());
-    assert!(good(old, 600_060).await.unwrap().is_none());
-    assert!(good(new, 600_060).await.unwrap().is_some());
+    assert!(authenticated(old, 600_059).await.unwrap().is_some());
+    assert!(authenticated(old, 600_060).await.unwrap().is_none());
+    assert!(authenticated(new, 600_060).await.unwrap().is_some());
     assert!(!world.store.confirm_host_token(id(1), new, UnixMillis(61), UnixMillis(61)).await.unwrap());
-    assert!(good(old, 62).await.unwrap().is_some(), "a second confirmation shortens nothing");
+    assert!(authenticated(old, 62).await.unwrap().is_some(), "a second confirmation shortens nothing");
 }
 
 #[tokio::test]
-async fn state_13_a_generation_is_higher_than_all_before_and_than_what_the_host_has() {
+async fn state_13_generation_exceeds_all_earlier_ones_and_the_hosts_own() {
     let world = open().await;
     token(&world.store, "t").await;
     world.store.join(attempt("t", "m1", 1), entry()).await.unwrap();
@@ -148,7 +153,7 @@ async fn state_13_a_generation_is_higher_than_all_before_and_than_what_the_host_
 }
 
 #[tokio::test]
-async fn a_session_leaves_its_secret_and_what_the_host_said() {
+async fn session_stores_its_secret_and_the_hosts_facts() {
     let world = open().await;
     token(&world.store, "t").await;
     world.store.join(attempt("t", "m1", 1), entry()).await.unwrap();
@@ -186,12 +191,12 @@ async fn an_inventory_is_replaced_pruned_and_forgotten() {
 }
 
 #[tokio::test]
-async fn a_decision_reads_the_hosts_that_it_names_and_no_other() {
+async fn host_loads_returns_only_the_requested_hosts() {
     let world = open().await;
     for (text, number) in [("one", 1), ("two", 2)] {
         token(&world.store, text).await;
         let joined = world.store.join(attempt(text, text, number), entry()).await.unwrap();
-        assert!(matches!(joined, Joined::Host { again: false, .. }), "{joined:?}");
+        assert!(matches!(joined, JoinOutcome::Host { is_retry: false, .. }), "{joined:?}");
     }
     let cases = [
         (None, vec![id(1), id(2)]),

@@ -43,7 +43,7 @@ fn sort(text: &str) -> AgentSort {
     AgentSort::parse(text).unwrap()
 }
 
-async fn found(world: &World, query: AgentQuery) -> Vec<u8> {
+async fn list_all(world: &World, query: AgentQuery) -> Vec<u8> {
     let page = world.store.list_agents(query).await.unwrap();
     assert_eq!(page.total, page.items.len() as u64);
     assert_eq!(page.next, None);
@@ -54,7 +54,8 @@ async fn found(world: &World, query: AgentQuery) -> Vec<u8> {
 async fn agents_are_found_by_text_in_any_of_their_names() {
     let world = fleet().await;
     let text = async |text: &str| {
-        let mut found = found(&world, AgentQuery { text: Some(text.into()), ..AgentQuery::default() }).await;
+        let mut found =
+            list_all(&world, AgentQuery { text: Some(text.into()), ..AgentQuery::default() }).await;
         found.sort_unstable();
         found
     };
@@ -74,16 +75,16 @@ async fn agents_are_found_by_state_health_and_selector_together() {
     let world = fleet().await;
     let all = AgentQuery::default;
     let state = |state| AgentQuery { state: Some(state), ..all() };
-    assert_eq!(found(&world, state(ConnectionState::Connected)).await, [3, 1, 2]);
-    assert_eq!(found(&world, state(ConnectionState::Silent)).await, [4]);
-    assert_eq!(found(&world, state(ConnectionState::Disconnected)).await, [6, 5]);
+    assert_eq!(list_all(&world, state(ConnectionState::Connected)).await, [3, 1, 2]);
+    assert_eq!(list_all(&world, state(ConnectionState::Silent)).await, [4]);
+    assert_eq!(list_all(&world, state(ConnectionState::Disconnected)).await, [6, 5]);
     let health = |health| AgentQuery { health: Some(health), ..all() };
-    assert_eq!(found(&world, health(HealthFilter::Healthy)).await, [1, 2]);
-    assert_eq!(found(&world, health(HealthFilter::Unhealthy)).await, [3]);
-    assert_eq!(found(&world, health(HealthFilter::Unknown)).await, [6, 5, 4]);
+    assert_eq!(list_all(&world, health(HealthFilter::Healthy)).await, [1, 2]);
+    assert_eq!(list_all(&world, health(HealthFilter::Unhealthy)).await, [3]);
+    assert_eq!(list_all(&world, health(HealthFilter::Unknown)).await, [6, 5, 4]);
     let selector = Selector::parse("service.name in (core,edge),host.name!=h-1").unwrap();
     let query = AgentQuery { selector, state: Some(ConnectionState::Connected), ..all() };
-    assert_eq!(found(&world, query).await, [3, 2]);
+    assert_eq!(list_all(&world, query).await, [3, 2]);
 }
 
 /// Short pages in name order come from sets and the name index, and other orders from the rows.
@@ -98,7 +99,7 @@ async fn state_and_health_filters_find_the_same_agents_in_the_name_index_as_in_t
                 let selector = Selector::parse(selector).unwrap();
                 let mut query = AgentQuery { selector, state, health, ..AgentQuery::default() };
                 let mut expected =
-                    found(&world, AgentQuery { sort: sort("last_seen"), ..query.clone() }).await;
+                    list_all(&world, AgentQuery { sort: sort("last_seen"), ..query.clone() }).await;
                 expected.sort_by_key(|n| [6, 5, 3, 4, 1, 2].iter().position(|it| it == n));
                 query.limit = 1;
                 let mut seen = Vec::new();
@@ -116,7 +117,7 @@ async fn state_and_health_filters_find_the_same_agents_in_the_name_index_as_in_t
 }
 
 #[tokio::test]
-async fn every_order_goes_both_ways() {
+async fn every_sort_key_works_in_both_directions() {
     let world = fleet().await;
     for (text, expected) in [
         ("name", [6, 5, 3, 4, 1, 2]),
@@ -126,14 +127,14 @@ async fn every_order_goes_both_ways() {
         ("connected_since", [1, 2, 3, 4, 5, 6]),
     ] {
         assert_eq!(
-            found(&world, AgentQuery { sort: sort(text), ..AgentQuery::default() }).await,
+            list_all(&world, AgentQuery { sort: sort(text), ..AgentQuery::default() }).await,
             expected,
             "{text}"
         );
         let mut reverse = expected;
         reverse.reverse();
         let query = AgentQuery { sort: sort(&format!("-{text}")), ..AgentQuery::default() };
-        assert_eq!(found(&world, query).await, reverse, "-{text}");
+        assert_eq!(list_all(&world, query).await, reverse, "-{text}");
     }
     assert_eq!(AgentSort::parse("age"), None);
 }
@@ -144,7 +145,7 @@ async fn pages_in_every_order_show_each_agent_once() {
     for key in SortKey::ALL {
         for (descending, limit) in [(false, 1), (true, 2), (false, 4)] {
             let sort = AgentSort { key, descending };
-            let whole = found(&world, AgentQuery { sort, ..AgentQuery::default() }).await;
+            let whole = list_all(&world, AgentQuery { sort, ..AgentQuery::default() }).await;
             let (mut seen, mut cursor) = (Vec::new(), None);
             loop {
                 let query = AgentQuery { sort, limit, cursor, ..AgentQuery::default() };
@@ -152,7 +153,7 @@ async fn pages_in_every_order_show_each_agent_once() {
                 assert_eq!(page.total, 6);
                 seen.extend(numbers(page.items.into_iter().map(|agent| agent.uid)));
                 let Some(next) = page.next else { break };
-                // As it travels.
+                // Round-trip through text, as a client does.
                 cursor = Some(next.to_string().parse::<Cursor>().unwrap());
             }
             assert_eq!(seen, whole, "{sort:?} by {limit}");
@@ -161,7 +162,7 @@ async fn pages_in_every_order_show_each_agent_once() {
 }
 
 #[tokio::test]
-async fn a_cursor_of_another_order_is_refused_and_an_agent_that_goes_hides_no_other() {
+async fn cursor_of_another_order_is_rejected_and_deletes_skip_no_agent() {
     let world = fleet().await;
     let query = AgentQuery { limit: 2, ..AgentQuery::default() };
     let page = world.store.list_agents(query.clone()).await.unwrap();
@@ -174,7 +175,7 @@ async fn a_cursor_of_another_order_is_refused_and_an_agent_that_goes_hides_no_ot
 }
 
 #[tokio::test]
-async fn limits_out_of_range_are_moved_into_it() {
+async fn out_of_range_limits_are_clamped() {
     let world = fleet().await;
     let page = world.store.list_agents(AgentQuery { limit: 0, ..AgentQuery::default() }).await.unwrap();
     assert_eq!(page.items.len(), 1);

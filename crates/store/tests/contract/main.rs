@@ -1,5 +1,5 @@
-//! What every database behind the store must do. Each test opens its own through `world::open`. That is SQLite, and
-//! one test in `postgres` runs all the others again on PostgreSQL. What is particular to SQLite is in `tests/sqlite`.
+//! Contract tests that every database backend must pass. Each test opens its own SQLite database through `world::open`,
+//! and one test in `postgres` reruns all the others on PostgreSQL. SQLite-specific tests are in `tests/sqlite`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

@@ -1,4 +1,4 @@
-//! PostgreSQL: the whole contract again, and what only a shared database has.
+//! Reruns the contract tests on PostgreSQL, and tests what is specific to a shared database.
 
 mod cluster;
 mod connection;
@@ -21,13 +21,13 @@ fn chain(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {}", chain(source)))
 }
 
-/// One server for all of them, with a schema each: nextest would start one per test.
+/// Uses one server with a schema per test; nextest would start one server per test.
 #[test]
 fn every_other_contract_test_passes_on_postgresql() {
     let postgres = Postgres::start();
     let output = Command::new(std::env::current_exe().unwrap())
         .args(["--skip", "postgres::", "--test-threads", "2"])
-        .env(testkit::postgres::SWITCH, postgres.socket_url())
+        .env(testkit::postgres::POSTGRES_URL_ENV, postgres.socket_url())
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));

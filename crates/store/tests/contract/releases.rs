@@ -1,24 +1,26 @@
-//! Releases of before they kept what their networks and volumes are: what their project said when it was asked last stays
-//! theirs, whatever it says from then on.
+//! Releases: backfilling the network and volume definitions of legacy releases, retention, and sealing.
 
 use std::time::Duration;
 
 use host_proto::id::{ProjectId, ReleaseId, ServiceId};
 use model::UnixMillis;
-use model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Project, ProjectWorld, Release, Service};
+use model::hosting::{
+    DeploymentItem, DeploymentState, ItemOutcome, Project, ProjectSnapshot, Release, Service,
+};
 use model::service::{
-    Attachment, ContainerSpec, FORMAT, NetworkSpec, Order, Placement, Scale, ServiceSpec, Shared, Update,
+    Attachment, ContainerSpec, FORMAT, NetworkSpec, Order, Placement, Scale, ServiceSpec, SharedResources,
+    Update,
 };
 use store::hosting::sealed::Cipher;
 use store::{Expected, NewDeployment, ProjectWrite, Retention, SealedSecret, Store, StoreError};
 
 use crate::world::{entry, open};
 
-fn back(internal: bool) -> NetworkSpec {
+fn back_network(internal: bool) -> NetworkSpec {
     NetworkSpec { name: "back".to_owned(), internal, ..NetworkSpec::default() }
 }
 
-/// A release as it was written once.
+/// A legacy release without network and volume definitions.
 fn old_release(service: &Service, number: u8) -> Release {
     let mut container = ContainerSpec::new(format!("web:{number}").parse().unwrap());
     container.networks.push(Attachment {
@@ -38,7 +40,7 @@ fn old_release(service: &Service, number: u8) -> Release {
             update: Update { order: Order::StartFirst, deadline_ms: None, replaces_running: false },
             ports: Vec::new(),
             depends_on: Vec::new(),
-            shared: Shared::default(),
+            shared: SharedResources::default(),
             host_access: false,
             image_pins: Default::default(),
             jobs: Default::default(),
@@ -63,7 +65,7 @@ fn deployment(service: &Service, version: u64, internal: bool, release: Release)
     let project = Project {
         id: service.project_id.clone(),
         name: "shop".to_owned(),
-        networks: vec![back(internal)],
+        networks: vec![back_network(internal)],
         volumes: Vec::new(),
         created_at: UnixMillis(0),
         version,
@@ -90,8 +92,8 @@ fn deployment(service: &Service, version: u64, internal: bool, release: Release)
     }
 }
 
-fn says(world: &ProjectWorld) -> Vec<bool> {
-    world.releases.values().map(|it| it.spec.shared.network("back").unwrap().internal).collect()
+fn internal_flags(snapshot: &ProjectSnapshot) -> Vec<bool> {
+    snapshot.releases.values().map(|it| it.spec.shared.network("back").unwrap().internal).collect()
 }
 
 fn web() -> Service {
@@ -105,25 +107,25 @@ fn web() -> Service {
 }
 
 #[tokio::test]
-async fn what_an_older_release_did_not_keep_is_kept_before_its_project_says_otherwise() {
+async fn legacy_release_is_backfilled_before_its_project_changes() {
     let world = open().await;
     let service = web();
     begin(&world.store, &service, 0, true, old_release(&service, 1)).await;
     let read = async || world.store.project("shop").await.unwrap().unwrap();
-    assert_eq!(says(&read().await), [true]);
-    // Later files have it open; these say so for what comes with them.
+    assert_eq!(internal_flags(&read().await), [true]);
+    // The next deployment makes the network non-internal, which only affects its own release.
     begin(&world.store, &service, 1, false, old_release(&service, 2)).await;
-    assert_eq!(says(&read().await), [false]);
+    assert_eq!(internal_flags(&read().await), [false]);
     let all = world.store.releases(service.id.clone(), 10).await.unwrap();
     let all: Vec<_> = all.iter().map(|it| it.spec.shared.networks.clone()).collect();
-    assert_eq!(all, [vec![back(false)], vec![back(true)]]);
+    assert_eq!(all, [vec![back_network(false)], vec![back_network(true)]]);
 }
 
 fn day(number: u8) -> UnixMillis {
     UnixMillis(i64::from(number) * 86_400_000)
 }
 
-/// Deploys a release on a day, with this outcome. A release of an earlier day is a rollback.
+/// Deploys a release on a given day, with this outcome. A release from an earlier day is a rollback.
 async fn deploy(store: &Store, on: u8, number: u8, end: DeploymentState) -> Result<(), StoreError> {
     let (service, world) = (web(), store.project("shop").await?);
     let mut release = Release { created_at: day(on), ..old_release(&service, number) };
@@ -137,11 +139,11 @@ async fn deploy(store: &Store, on: u8, number: u8, end: DeploymentState) -> Resu
 }
 
 #[tokio::test]
-async fn retention_spares_the_releases_and_deployments_that_run_were_used_lately_or_a_rollback_needs() {
+async fn retention_keeps_running_recent_and_rollback_releases_and_deployments() {
     use DeploymentState::{Done, RolledBack, Running};
     let world = open().await;
     let store = &world.store;
-    let left = async |retention, on| {
+    let remaining = async |retention, on| {
         store.prune_history(retention, day(on)).await.unwrap();
         let releases = store.releases(web().id, 99).await.unwrap();
         let deployments = store.deployments(None, i64::MAX, 99).await.unwrap();
@@ -152,17 +154,17 @@ async fn retention_spares_the_releases_and_deployments_that_run_were_used_lately
     for (number, end) in (1..).zip([Done, Done, Done, Done, RolledBack, Done, RolledBack, RolledBack]) {
         deploy(store, number, number, end).await.unwrap();
     }
-    assert_eq!(left(Retention::default(), 200).await, ((1..=8).collect(), (1..=8).collect()));
+    assert_eq!(remaining(Retention::default(), 200).await, ((1..=8).collect(), (1..=8).collect()));
     let month = Some(Duration::from_hours(30 * 24));
     let all = Retention { audit: month, releases: month, deployments: month, revisions: month };
-    assert_eq!(left(all, 30).await, ((1..=8).collect(), (1..=8).collect()));
+    assert_eq!(remaining(all, 30).await, ((1..=8).collect(), (1..=8).collect()));
     deploy(store, 90, 1, Done).await.unwrap();
     deploy(store, 91, 6, Done).await.unwrap();
-    assert_eq!(left(all, 100).await, (vec![1, 3, 6, 8], vec![1, 3, 6, 9, 10]));
+    assert_eq!(remaining(all, 100).await, (vec![1, 3, 6, 8], vec![1, 3, 6, 9, 10]));
     deploy(store, 101, 6, Running).await.unwrap();
-    assert_eq!(left(all, 200).await, (vec![1, 3, 6, 8], vec![1, 3, 6, 11]));
+    assert_eq!(remaining(all, 200).await, (vec![1, 3, 6, 8], vec![1, 3, 6, 11]));
     deploy(store, 102, 6, Done).await.unwrap();
-    assert_eq!(left(all, 200).await, (vec![3, 6, 8], vec![3, 6, 12]));
+    assert_eq!(remaining(all, 200).await, (vec![3, 6, 8], vec![3, 6, 12]));
     assert!(store.good_releases(web().id).await.unwrap().contains(&old_release(&web(), 3).id));
     let deleted = deploy(store, 201, 1, Done).await;
     assert!(matches!(deleted, Err(StoreError::Changed(_))), "{deleted:?}");

@@ -1,6 +1,6 @@
 //! A selector finds the same agents in the database as in memory.
 
-use model::selector::{Requirement, Test};
+use model::selector::{Predicate, Requirement};
 use model::{Attribute, AttributeValue, Attributes, LabelChange, Labels, Selector};
 use opamp_proto::Part;
 use proptest::prelude::*;
@@ -18,7 +18,7 @@ fn value() -> impl Strategy<Value = AttributeValue> {
         Just(AttributeValue::Double(1.0)),
         Just(AttributeValue::Empty),
         Just(AttributeValue::Array(vec!["a".into(), AttributeValue::Int(1)])),
-        // Longer than the index holds: the same beginning, another end.
+        // Too long for the index, with the same prefix and different endings.
         prop::sample::select(vec!["x", "y"]).prop_map(|end| ("é".repeat(600) + end).as_str().into()),
     ]
 }
@@ -34,12 +34,12 @@ fn attributes() -> impl Strategy<Value = Attributes> {
 fn selector() -> impl Strategy<Value = Selector> {
     let text = || value().prop_map(|value| value.to_string());
     let test = prop_oneof![
-        text().prop_map(Test::Is),
-        text().prop_map(Test::IsNot),
-        prop::collection::vec(text(), 1..4).prop_map(Test::In),
-        prop::collection::vec(text(), 1..4).prop_map(Test::NotIn),
-        Just(Test::Exists),
-        Just(Test::Missing),
+        text().prop_map(Predicate::Is),
+        text().prop_map(Predicate::IsNot),
+        prop::collection::vec(text(), 1..4).prop_map(Predicate::In),
+        prop::collection::vec(text(), 1..4).prop_map(Predicate::NotIn),
+        Just(Predicate::Exists),
+        Just(Predicate::Missing),
     ];
     let requirement = (prop::sample::select(&KEYS[..]), test)
         .prop_map(|(key, test)| Requirement::try_new(key, test).unwrap());
@@ -59,23 +59,23 @@ async fn enrol(world: &World, agents: impl Iterator<Item = (u8, &Attributes)>) {
     let enrol = |(n, attributes): (u8, &Attributes)| Enrolment {
         credential: world.credential,
         now: NOW,
-        first: described(world.session(n, 1, NOW), attributes),
+        first: with_description(world.session(n, 1, NOW), attributes),
     };
     world.store.enrol(agents.map(enrol).collect()).await.unwrap();
 }
 
-fn described(write: AgentWrite, attributes: &Attributes) -> AgentWrite {
+fn with_description(write: AgentWrite, attributes: &Attributes) -> AgentWrite {
     with_part(write, Part::Description, &description_of(attributes.clone()))
 }
 
-/// Labels of the keys and texts that attributes have too.
+/// Labels whose keys and values overlap with the attributes'.
 fn labels() -> impl Strategy<Value = Labels> {
     let text = prop::sample::select(vec!["a", "b", "", "1", "true", "%", "c"]).prop_map(str::to_owned);
     let key = prop::sample::select(&KEYS[..4]).prop_map(str::to_owned);
     prop::collection::btree_map(key, text, 0..3)
 }
 
-/// Enrols the agents as they were first, changes their descriptions, and asks every selector both times.
+/// Enrols the agents, changes their descriptions, and checks every selector before and after.
 async fn compare(fleet: Vec<(Attributes, Attributes)>, selectors: Vec<Selector>) {
     let world = open().await;
     let numbered = || (1u8..).zip(&fleet);
@@ -88,23 +88,24 @@ async fn compare(fleet: Vec<(Attributes, Attributes)>, selectors: Vec<Selector>)
                 .collect();
             assert_eq!(selected(&world, selector).await, expected, "{selector} in round {round}");
         }
-        let change = |(n, (_, second)): (u8, &(Attributes, Attributes))| described(world.write(n), second);
+        let change =
+            |(n, (_, second)): (u8, &(Attributes, Attributes))| with_description(world.write(n), second);
         world.store.write_agents(numbered().map(change).collect()).await.unwrap();
     }
 }
 
-/// An agent through its life: attributes and labels as they come one after the other.
-type Life = ((Attributes, Labels), (Attributes, Labels));
+/// An agent's initial and updated attributes and labels.
+type History = ((Attributes, Labels), (Attributes, Labels));
 
-/// Enrols and labels agents, changes both in turn, and asks every selector after each change.
-async fn compare_labelled(fleet: Vec<Life>, selectors: Vec<Selector>) {
+/// Enrols and labels agents, changes attributes and labels in turn, and checks every selector after each change.
+async fn compare_labelled(fleet: Vec<History>, selectors: Vec<Selector>) {
     let world = open().await;
     let numbered = || (1u8..).zip(&fleet);
     enrol(&world, numbered().map(|(n, ((first, _), _))| (n, first))).await;
     let none = Labels::new();
     for round in 0..5 {
-        let now = |life: &Life| -> (Attributes, Labels) {
-            let ((first, first_labels), (second, second_labels)) = life.clone();
+        let current = |history: &History| -> (Attributes, Labels) {
+            let ((first, first_labels), (second, second_labels)) = history.clone();
             match round {
                 0 => (first, none.clone()),
                 1 => (first, first_labels),
@@ -113,19 +114,20 @@ async fn compare_labelled(fleet: Vec<Life>, selectors: Vec<Selector>) {
                 _ => (second, none.clone()),
             }
         };
-        for (n, life) in numbered() {
-            let (attributes, labels) = now(life);
-            let change = described(world.write(n), &attributes);
+        for (n, history) in numbered() {
+            let (attributes, labels) = current(history);
+            let change = with_description(world.write(n), &attributes);
             world.store.write_agents(vec![change]).await.unwrap();
             let change = LabelChange::replacing(labels).unwrap();
             world.store.label_agents(LabelTarget::Agents(vec![uid(n)]), change, entry()).await.unwrap();
         }
         for selector in &selectors {
-            let meets = |life: &Life| {
-                let (attributes, labels) = now(life);
+            let matches = |history: &History| {
+                let (attributes, labels) = current(history);
                 selector.matches_labelled(&attributes, &labels)
             };
-            let expected: Vec<_> = numbered().filter(|(_, life)| meets(life)).map(|(n, _)| n).collect();
+            let expected: Vec<_> =
+                numbered().filter(|(_, history)| matches(history)).map(|(n, _)| n).collect();
             assert_eq!(selected(&world, selector).await, expected, "{selector} in round {round}");
         }
     }
@@ -154,13 +156,13 @@ proptest! {
 }
 
 #[tokio::test]
-async fn s5_an_attribute_that_is_no_text_is_found_by_its_text() {
+async fn s5_non_string_attribute_matches_by_its_text() {
     let world = open().await;
     let attributes = Attributes {
         identifying: vec![Attribute::new("process.pid", AttributeValue::Int(42))],
         non_identifying: vec![Attribute::new("ready", AttributeValue::Bool(true))],
     };
-    world.enrol_write(NOW, described(world.session(1, 1, NOW), &attributes)).await;
+    world.enrol_write(NOW, with_description(world.session(1, 1, NOW), &attributes)).await;
     world.enrol(2, &[("process.pid", "43")]).await;
     assert_eq!(selected(&world, &Selector::parse("process.pid=42,ready=true").unwrap()).await, [1]);
     assert_eq!(selected(&world, &Selector::parse("process.pid!=42").unwrap()).await, [2]);

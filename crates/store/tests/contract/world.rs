@@ -1,4 +1,4 @@
-//! A database of a test's own, and agents to fill it with.
+//! Test fixture: a private database, and helpers that create agents.
 
 use model::{
     Attribute, AttributeValue, Attributes, CredentialId, SessionEpoch, TokenHash, Transport, UnixMillis,
@@ -11,7 +11,7 @@ use store::{
 
 pub(crate) const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
 
-/// Who does what a test does.
+/// An audit entry for test writes.
 pub(crate) fn entry() -> AuditEntry {
     entry_at(NOW.0)
 }
@@ -41,7 +41,7 @@ fn open_in(directory: &tempfile::TempDir, now: UnixMillis) -> Store {
     Store::open(options, now).unwrap()
 }
 
-/// One more server on a PostgreSQL database.
+/// Starts another server on a PostgreSQL database.
 pub(crate) async fn join(url: &str) -> World {
     let directory = tempfile::tempdir().unwrap();
     let options = OpenOptions::serve(directory.path().join("muster.db"), "test");
@@ -60,12 +60,12 @@ pub(crate) async fn credential(store: &Store, label: &str) -> CredentialId {
 }
 
 impl World {
-    /// The server stops and another start follows.
+    /// Stops the server and starts it again.
     pub(crate) fn restart(self, now: UnixMillis) -> Self {
         let epoch = self.store.server_epoch().0;
         self.store.close();
         if let Some(url) = testkit::postgres::requested_url(self.directory.path()) {
-            // What eviction does, without moving the time at which the server was last alive to today.
+            // Like eviction, but without updating the server's last heartbeat to the real time.
             testkit::postgres::psql(&url, &format!("DELETE FROM server_lease WHERE epoch = {epoch}"));
         }
         let Self { store, credential, directory } = self;
@@ -77,7 +77,7 @@ impl World {
         SessionEpoch { server: self.store.server_epoch(), session }
     }
 
-    /// A write of an agent's first session that changes nothing yet.
+    /// An empty write for an agent's first session.
     pub(crate) fn write(&self, n: u8) -> AgentWrite {
         AgentWrite::new(uid(n), self.epoch(1), NOW)
     }

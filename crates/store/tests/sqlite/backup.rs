@@ -1,11 +1,11 @@
-//! Copies of a database in use.
+//! Online backups.
 
 use store::StoreError;
 
 use super::world::{credential, enrolment, open, status, uid};
 
 #[tokio::test]
-async fn a_copy_made_under_load_is_whole_and_of_one_moment() {
+async fn backup_under_load_is_complete_and_consistent() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let credential = credential(&store, "fixture").await;
@@ -37,7 +37,7 @@ async fn a_copy_made_under_load_is_whole_and_of_one_moment() {
 }
 
 #[tokio::test]
-async fn a_copy_that_cannot_be_written_leaves_nothing_behind() {
+async fn failed_backup_leaves_no_file() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let target = directory.path().join("nowhere").join("copy.db");
@@ -47,7 +47,7 @@ async fn a_copy_that_cannot_be_written_leaves_nothing_behind() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn only_its_owner_may_read_a_copy() {
+async fn backup_is_readable_only_by_its_owner() {
     use std::os::unix::fs::PermissionsExt as _;
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("copy.db");

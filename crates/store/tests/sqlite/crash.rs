@@ -1,4 +1,4 @@
-//! Kills a process in the middle of its writes and looks at what it left.
+//! Kills a process in the middle of its writes and checks the database.
 
 use std::io::{BufRead, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -11,19 +11,22 @@ use super::world::{credential, enrolment, open, status, uid};
 const DIRECTORY: &str = "MUSTER_TEST_CRASH_DIRECTORY";
 const AGENTS: u32 = 40;
 
-/// The child's side: writes until it is killed, and says after each answer what is done. Run as an ordinary
-/// test, without a directory, it has nothing to do.
+/// The child process: writes until it is killed, and prints each acknowledged write. As an ordinary test, without a
+/// directory, it does nothing.
 #[tokio::test]
 async fn a_child_that_writes_until_it_is_killed() {
     let Some(directory) = std::env::var_os(DIRECTORY).map(PathBuf::from) else { return };
     let store = open(&directory);
     let credential = credential(&store, "fixture").await;
     store.enrol((0..AGENTS).map(|n| enrolment(&store, credential, n)).collect()).await.unwrap();
-    let behind = store.clone();
+    let background = store.clone();
     tokio::spawn(async move {
         for round in 0u32.. {
             let text = round.to_string();
-            behind.write_agents((0..AGENTS).map(|n| status(&behind, n, &text)).collect()).await.unwrap();
+            background
+                .write_agents((0..AGENTS).map(|n| status(&background, n, &text)).collect())
+                .await
+                .unwrap();
         }
     });
     for n in 0u32.. {
@@ -35,7 +38,7 @@ async fn a_child_that_writes_until_it_is_killed() {
     }
 }
 
-/// A child that has acknowledged at least `rounds` writes; the last of them that was read.
+/// Spawns a child and waits for at least `rounds` acknowledged writes. Returns the last one read.
 fn child(directory: &Path, rounds: u32) -> (Child, u32) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "crash::a_child_that_writes_until_it_is_killed", "--nocapture", "--test-threads=1"])
@@ -67,7 +70,7 @@ async fn nothing_acknowledged_is_lost_when_the_process_is_killed() {
     }
 }
 
-/// A power cut can take the end of the log with it: whole batches may be missing, never a part of one.
+/// A power failure can truncate the WAL: whole batches may be lost, but never part of one.
 #[tokio::test]
 async fn a_torn_log_loses_whole_batches_and_only_from_its_end() {
     let directory = tempfile::tempdir().unwrap();

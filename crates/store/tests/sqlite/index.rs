@@ -1,4 +1,4 @@
-//! The index of attributes is written later than the agents: nobody who reads sees that, and a crash loses nothing.
+//! Deferred attribute indexing is invisible to readers and survives a crash.
 
 use model::Selector;
 use opamp_proto::Part;
@@ -8,7 +8,7 @@ use store::{AgentQuery, Enrolment, Store};
 
 use super::world::{credential, enrolment, open};
 
-fn described(store: &Store, credential: model::CredentialId, n: u32) -> Enrolment {
+fn enrolment_with_host(store: &Store, credential: model::CredentialId, n: u32) -> Enrolment {
     let mut enrolment = enrolment(store, credential, n);
     let value = Some(AnyValue { value: Some(Value::StringValue(format!("host-{n}"))) });
     let host = KeyValue { key: "host.name".to_owned(), value };
@@ -28,22 +28,22 @@ async fn an_agent_is_found_by_its_attributes_as_soon_as_it_is_enrolled() {
     let store = open(directory.path());
     let credential = credential(&store, "fixture").await;
     for n in 0..20 {
-        store.enrol(vec![described(&store, credential, n)]).await.unwrap();
+        store.enrol(vec![enrolment_with_host(&store, credential, n)]).await.unwrap();
         assert_eq!(matching(&store, &format!("host.name=host-{n}")).await, 1);
         assert_eq!(matching(&store, "host.name").await, u64::from(n) + 1);
     }
 }
 
 #[tokio::test]
-async fn what_a_crash_left_out_of_the_index_is_added_at_the_next_start() {
+async fn unindexed_agents_are_indexed_at_the_next_start() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let credential = credential(&store, "fixture").await;
-    store.enrol((0..5).map(|n| described(&store, credential, n)).collect()).await.unwrap();
+    store.enrol((0..5).map(|n| enrolment_with_host(&store, credential, n)).collect()).await.unwrap();
     assert_eq!(matching(&store, "host.name").await, 5);
     store.close();
     drop(store);
-    // As if the server had been killed between the enrolment of the last three and the writing of the index.
+    // Simulate a crash between enrolling the last three agents and updating the index.
     let conn = Connection::open(directory.path().join("muster.db")).unwrap();
     let marked = || {
         let sql = "SELECT count(*) FROM setting WHERE name = 'unindexed_from'";
@@ -62,14 +62,14 @@ async fn what_a_crash_left_out_of_the_index_is_added_at_the_next_start() {
 }
 
 #[tokio::test]
-async fn the_mark_is_in_the_database_before_an_enrolment_is_answered() {
+async fn watermark_is_committed_before_an_enrolment_is_acknowledged() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let credential = credential(&store, "fixture").await;
     let conn = Connection::open(directory.path().join("muster.db")).unwrap();
-    // Either the index has the agent, or the mark says that it may not.
+    // Either the index has the agent, or the watermark is set.
     for n in 0..20 {
-        store.enrol(vec![described(&store, credential, n)]).await.unwrap();
+        store.enrol(vec![enrolment_with_host(&store, credential, n)]).await.unwrap();
         let sql = "SELECT (SELECT count(*) FROM setting WHERE name = 'unindexed_from')
                    + (SELECT count(*) FROM agent_attribute WHERE value = ?1)";
         let known = conn.query_row(sql, [format!("host-{n}")], |row| row.get::<_, i64>(0)).unwrap();

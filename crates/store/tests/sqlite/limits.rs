@@ -1,4 +1,4 @@
-//! A database that has no room, and writes that do not happen.
+//! A full database, and writes that are skipped.
 
 use model::CredentialId;
 use opamp_proto::Part;
@@ -7,7 +7,7 @@ use store::{AgentWrite, EnrolOutcome, OpenOptions, Store, StoreError};
 use super::world::{NOW, credential, enrolment, open, options, status, uid};
 
 #[tokio::test]
-async fn a_full_database_says_so_keeps_what_it_has_and_works_again_with_room() {
+async fn full_database_reports_full_keeps_its_data_and_recovers() {
     let directory = tempfile::tempdir().unwrap();
     let small = OpenOptions { max_size: Some(1 << 20), ..options(directory.path()) };
     let store = Store::open(small, NOW).unwrap();
@@ -27,7 +27,7 @@ async fn a_full_database_says_so_keeps_what_it_has_and_works_again_with_room() {
 }
 
 #[tokio::test]
-async fn a_call_that_fails_does_not_take_others_of_its_group_along() {
+async fn failing_call_does_not_fail_its_group() {
     let directory = tempfile::tempdir().unwrap();
     let small = OpenOptions { max_size: Some(1 << 20), ..options(directory.path()) };
     let store = Store::open(small, NOW).unwrap();
@@ -52,7 +52,7 @@ async fn a_call_that_fails_does_not_take_others_of_its_group_along() {
 }
 
 #[tokio::test]
-async fn heartbeats_and_known_reports_leave_the_files_as_they_are() {
+async fn heartbeats_and_unchanged_reports_write_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let credential = credential(&store, "fixture").await;
@@ -67,7 +67,7 @@ async fn heartbeats_and_known_reports_leave_the_files_as_they_are() {
     let heartbeat = AgentWrite::new(uid(1), status(&store, 1, "").epoch, NOW);
     for _ in 0..10 {
         store.write_agents(vec![heartbeat.clone(), status(&store, 1, "new")]).await.unwrap();
-        // Known agents come with their credential each time.
+        // Known agents present their credential on every connection.
         let known = store.enrol(vec![enrolment(&store, credential, 1)]).await.unwrap();
         assert_eq!(known, [EnrolOutcome::Known]);
     }
@@ -77,7 +77,7 @@ async fn heartbeats_and_known_reports_leave_the_files_as_they_are() {
 }
 
 #[tokio::test]
-async fn an_agent_of_no_credential_is_not_made() {
+async fn unknown_credential_enrols_no_agent() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     let outcome = store.enrol(vec![enrolment(&store, CredentialId(5), 1)]).await.unwrap();

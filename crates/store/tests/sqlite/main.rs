@@ -1,4 +1,4 @@
-//! What is particular to SQLite: files, upgrades, back-ups, crashes, a full disk.
+//! SQLite-specific tests: files, upgrades, backups, crashes and a full disk.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 

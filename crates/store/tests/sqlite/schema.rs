@@ -1,4 +1,4 @@
-//! Opening: a new file, an older schema, a newer one, another program's file, a second server.
+//! Opening a database: a new file, older and newer schemas, another application's file, and a second server.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use store::{AgentQuery, OpenOptions, Store, StoreError};
 
 use super::world::{NOW, credential, enrolment, open, options, uid};
 
-/// Every schema that was ever released, as a dump that later builds must open. Made by `sqlite3 muster.db .dump`.
+/// Dumps of released schemas, which later builds must open. Created with `sqlite3 muster.db .dump`.
 pub(crate) const RELEASED: &[(u32, &str)] = &[
     (1, include_str!("../fixtures/schema-1.sql")),
     (2, include_str!("../fixtures/schema-2.sql")),
@@ -49,7 +49,7 @@ async fn every_released_schema_opens_with_its_rows() {
     }
 }
 
-/// Before schema 6 the revision alone said which configuration an agent runs.
+/// Before schema 6, only the revision identified an agent's configuration.
 #[tokio::test]
 async fn agents_are_found_by_the_configuration_that_they_were_given_before_an_upgrade() {
     let directory = tempfile::tempdir().unwrap();
@@ -90,9 +90,9 @@ async fn a_rollout_from_before_schema_17_keeps_its_grants_and_continues_without_
     .unwrap();
     drop(conn);
     let store = open(directory.path());
-    let one = store.assignments().await.unwrap().remove(0);
-    assert!(one.rollout_strategy.soaks(one.rollout_percent).0.is_zero());
-    assert_eq!(one.strategy, Default::default());
+    let assignment = store.assignments().await.unwrap().remove(0);
+    assert!(assignment.rollout_strategy.soaks(assignment.rollout_percent).0.is_zero());
+    assert_eq!(assignment.strategy, Default::default());
     let grant = model::Grant::new(model::RevisionId(1), 1, true, UnixMillis(5));
     assert_eq!(store.grants().await.unwrap()[0].2, grant);
 }
@@ -115,13 +115,18 @@ async fn hosts_from_before_schema_21_keep_their_registry_credentials() {
         assert!(allows("hst_01JZZZZZZZZZZZZZZZZZZZZZZ1") && !allows("hst_2"), "{creator}");
         assert_eq!(all.grants["r.example"].hosts.len(), hosts, "only an operator's host is granted by name");
         for host in ["hst_01JZZZZZZZZZZZZZZZZZZZZZZ1", "hst_2"] {
-            let own = store.registry_grants_for(host.parse().unwrap()).await.unwrap();
-            assert_eq!(own.allows("r.example", &host.parse().unwrap(), "shop"), allows(host), "{creator}");
+            let for_host = store.registry_grants_for(host.parse().unwrap()).await.unwrap();
+            assert_eq!(
+                for_host.allows("r.example", &host.parse().unwrap(), "shop"),
+                allows(host),
+                "{creator}"
+            );
         }
     }
 }
 
-/// The schema of this build is the newest fixture's: a change to a released migration would be lost on old files.
+/// This build's schema must equal the newest fixture's, because a change to a released migration would not reach
+/// existing files.
 #[test]
 fn a_new_file_has_the_schema_of_the_newest_fixture() {
     let schema = |conn: &Connection| -> Vec<String> {
@@ -137,7 +142,7 @@ fn a_new_file_has_the_schema_of_the_newest_fixture() {
 }
 
 #[test]
-fn a_newer_schema_is_refused_and_the_error_says_what_to_run_and_where_the_copy_is() {
+fn newer_schema_is_rejected_with_the_version_and_backup_path() {
     let directory = tempfile::tempdir().unwrap();
     open(directory.path()).close();
     raw(directory.path())
@@ -162,12 +167,12 @@ fn a_newer_schema_is_refused_and_the_error_says_what_to_run_and_where_the_copy_i
 }
 
 #[test]
-fn a_file_that_is_not_ours_is_refused_and_left_as_it_is() {
+fn foreign_file_is_rejected_and_left_untouched() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("muster.db");
     std::fs::write(&path, "not a database, but long enough to be read as one. ".repeat(40)).unwrap();
     let refused = || Store::open(options(directory.path()), NOW).unwrap_err();
-    assert!(matches!(refused(), StoreError::NotOurs { .. }), "{:?}", refused());
+    assert!(matches!(refused(), StoreError::InvalidDatabase { .. }), "{:?}", refused());
     std::fs::remove_file(&path).unwrap();
     raw(directory.path()).execute_batch("CREATE TABLE cats (name TEXT)").unwrap();
     let error = refused();
@@ -185,26 +190,26 @@ fn a_missing_directory_is_named() {
 }
 
 #[tokio::test]
-async fn one_server_at_a_time_and_an_administrator_beside_it() {
+async fn only_one_server_opens_the_file_but_an_administrator_may_too() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     assert_eq!(store.server_epoch(), ServerEpoch(1));
     let second = Store::open(options(directory.path()), NOW).unwrap_err();
     assert!(matches!(second, StoreError::InUse { .. }) && second.is_retryable());
     let administer = OpenOptions::administer(directory.path().join("muster.db"), "9.9.9");
-    let beside = Store::open(administer, NOW).unwrap();
-    assert_eq!(beside.server_epoch(), ServerEpoch(1));
-    let credential = credential(&beside, "fixture").await;
+    let admin = Store::open(administer, NOW).unwrap();
+    assert_eq!(admin.server_epoch(), ServerEpoch(1));
+    let credential = credential(&admin, "fixture").await;
     store.enrol(vec![enrolment(&store, credential, 1)]).await.unwrap();
-    assert_eq!(beside.agent_counts().await.unwrap().connected, 1);
+    assert_eq!(admin.agent_counts().await.unwrap().connected, 1);
     store.close();
     assert!(matches!(store.agent_counts().await, Err(StoreError::Closed)));
     assert!(matches!(store.mark_alive(UnixMillis(1)).await, Err(StoreError::Closed)));
-    // Closed is enough: a task that has not ended yet may keep its handle.
+    // Closing is enough, even if a running task still holds a handle.
     let next = open(directory.path());
     assert_eq!(next.server_epoch(), ServerEpoch(2));
     drop(store);
     let third = Store::open(options(directory.path()), NOW).unwrap_err();
     assert!(matches!(third, StoreError::InUse { .. }), "the lock is the next one's: {third}");
-    drop(beside);
+    drop(admin);
 }

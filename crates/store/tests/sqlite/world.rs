@@ -1,4 +1,4 @@
-//! A database file of a test's own.
+//! Test fixture: a private database file.
 
 use std::path::Path;
 

@@ -23,7 +23,7 @@ const MAX_EXPORT: usize = 1 << 20;
 pub(crate) type Components = BTreeMap<String, wire::ComponentDetails>;
 pub(crate) type Connection = Arc<Agent<Endpoint>>;
 
-/// What the Collector told the supervisor.
+/// A report from the Collector to the supervisor.
 pub(crate) enum Report {
     Connected(Connection),
     Disconnected,
@@ -46,7 +46,7 @@ pub(crate) struct Endpoint {
 pub(crate) struct Link {
     server: Server<Endpoint>,
     pub(crate) port: u16,
-    /// The effective configuration shows this token, so it is good for nothing but exports.
+    /// Visible in the effective configuration, so it authorises only metrics exports.
     pub(crate) metrics_token: String,
     /// The latest export. Counters are cumulative, so a skipped one costs nothing.
     pub(crate) metrics: watch::Receiver<Bytes>,

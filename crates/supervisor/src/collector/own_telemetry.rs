@@ -26,7 +26,9 @@ pub(super) fn add(
     files: &mut Files,
 ) -> Result<Arc<Node>, String> {
     let interval = plain(settings.agent.own_metrics_interval.as_millis());
-    let periodic = |to| map([("periodic", map([("interval", interval.clone()), ("exporter", to)]))]);
+    let periodic = |exporter_node| {
+        map([("periodic", map([("interval", interval.clone()), ("exporter", exporter_node)]))])
+    };
     let metrics = |key| root.at(&["service", "telemetry", "metrics", key]);
     let mut readers: Vec<_> =
         offered.metrics.iter().map(|offer| periodic(exporter(settings, "metrics", offer, files))).collect();
@@ -45,17 +47,19 @@ pub(super) fn add(
     Ok(root)
 }
 
-/// A list that a `${…}` reference stands for cannot be extended, and stays as it is.
+/// Appends to a telemetry list. A list given as a `${…}` reference cannot be extended, and is left unchanged.
 fn append(root: Arc<Node>, [signal, key]: [&str; 2], added: Vec<Arc<Node>>) -> Arc<Node> {
     let path = ["service", "telemetry", signal, key];
-    let is_reference = |end| root.at(&path[..end]).is_some_and(|it| it.text().is_some() && !it.is_nothing());
+    let is_reference =
+        |end| root.at(&path[..end]).is_some_and(|it| it.text().is_some() && !it.is_null_or_empty());
     if added.is_empty() || (1..=path.len()).any(is_reference) {
         return root;
     }
     // A configuration that was imported from an agent contains what its supervisor added.
     let is_own = |item: &&Arc<Node>| {
         let endpoint = item.at(&["periodic", "exporter", "otlp", "endpoint"]).and_then(Node::text);
-        !endpoint.is_some_and(|url| url.ends_with(METRICS_PATH)) && !added.iter().any(|new| new.same(item))
+        !endpoint.is_some_and(|url| url.ends_with(METRICS_PATH))
+            && !added.iter().any(|new| new.is_equivalent(item))
     };
     let given = root.at(&path).map_or(&[][..], Node::items).iter().filter(is_own);
     set(Some(&root), &path, list(given.chain(&added).cloned()))

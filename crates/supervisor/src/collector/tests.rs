@@ -23,8 +23,8 @@ fn desired(files: &[(&str, &str)]) -> Desired {
     }
 }
 
-fn merged(more: &str, desired: Desired) -> Arc<Node> {
-    let files = Plan::render(&settings(more), desired, 4000).unwrap().files.unwrap();
+fn merged(extra_settings: &str, desired: Desired) -> Arc<Node> {
+    let files = Plan::render(&settings(extra_settings), desired, 4000).unwrap().files.unwrap();
     yaml::parse(&files[CONFIG_FILE]).unwrap().unwrap()
 }
 
@@ -34,10 +34,12 @@ fn text<'a>(root: &'a Node, path: &str) -> &'a str {
 
 #[test]
 fn files_merge_in_the_listed_order_and_remote_files_by_name_with_the_unnamed_one_last() {
-    let more =
+    let extra_settings =
         "  config_files: ['yaml:{a: base, b: base, c: base, d: base}', $REMOTE_CONFIG, 'yaml:{d: last}']";
-    let root =
-        merged(more, desired(&[("", "c: unnamed\nd: remote"), ("1", "b: one"), ("2", "b: two\nc: two")]));
+    let root = merged(
+        extra_settings,
+        desired(&[("", "c: unnamed\nd: remote"), ("1", "b: one"), ("2", "b: two\nc: two")]),
+    );
     assert_eq!(["a", "b", "c", "d"].map(|key| text(&root, key)), ["base", "two", "unnamed", "last"]);
 }
 
@@ -82,7 +84,7 @@ fn any_changed_value_restarts_and_an_equivalent_file_does_not() {
 }
 
 #[test]
-fn allow_lists_bind_remote_files_only_and_cannot_be_replaced_by_them() {
+fn allow_lists_apply_to_remote_files_only_and_cannot_be_replaced_by_them() {
     let local = "  config_files: ['yaml:{receivers: {filelog: {include: [/etc/app.log]}}}']\nallow: {paths: [], executables: []}";
     assert!(Plan::render(&settings(local), desired(&[("", "exporters: {nop: }")]), 1).is_ok());
     for body in [
@@ -111,8 +113,8 @@ fn offered_header_values_stay_literal() {
 
 #[test]
 fn the_supervisors_metrics_reader_is_added_after_the_others() {
-    let readers = |more, body| {
-        let root = merged(more, desired(&[("", body)]));
+    let readers = |extra_settings, body| {
+        let root = merged(extra_settings, desired(&[("", body)]));
         let all = root.at(&["service", "telemetry", "metrics", "readers"]).map_or(&[][..], Node::items);
         let port = |one: &Arc<Node>| text(one, "pull>exporter>prometheus>port").replace("absent", "ours");
         all.iter().map(port).collect::<Vec<_>>()
@@ -131,13 +133,13 @@ fn the_supervisors_metrics_reader_is_added_after_the_others() {
 fn a_connection_configures_the_exporter_of_its_name_within_the_allow_lists() {
     let mut desired = desired(&[("", "exporters: {otlp/a: {endpoint: old, timeout: 1s}, file: {}}")]);
     let header = wire::Header { key: "../key".into(), value: "${env:HOME}".into() };
-    let to = wire::OtherConnectionSettings {
+    let connection = wire::OtherConnectionSettings {
         destination_endpoint: "new:4317".into(),
         headers: Some(wire::Headers { headers: vec![header] }),
         certificate: Some(wire::TlsCertificate { cert: "PEM".into(), ..Default::default() }),
         ..Default::default()
     };
-    desired.connections = [("otlp/a".to_owned(), to.clone()), ("..".to_owned(), to)].into();
+    desired.connections = [("otlp/a".to_owned(), connection.clone()), ("..".to_owned(), connection)].into();
     let allow = "allow: {paths: []}";
     let root = merged(allow, desired.clone());
     let values = ["endpoint", "timeout", "headers>../key", "tls>cert_file"];

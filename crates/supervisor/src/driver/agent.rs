@@ -1,4 +1,4 @@
-//! The driver's side towards the agent: starts, reloads and checks it, and forwards what it reports.
+//! The agent-facing part of the driver: starts, reloads and checks the agent, and forwards its reports.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ impl Run {
     pub(super) fn spawn(
         launcher: &Launcher,
         plan: Arc<Plan>,
-        words: &[String],
+        argv: &[String],
         export: Option<LogExporter>,
     ) -> Result<Self, String> {
         let (agent, storage) = (&launcher.settings.agent, &launcher.storage.directory);
@@ -57,7 +57,7 @@ impl Run {
             }
         };
         let process =
-            launcher.spawn(words, &plan.desired.executable, &storage.join(CONFIG), sender.clone(), sink)?;
+            launcher.spawn(argv, &plan.desired.executable, &storage.join(CONFIG), sender.clone(), sink)?;
         let (health, tasks) = (wire::ComponentHealth::default(), JoinSet::new());
         Ok(Self { process, events, sender, plan, started: unix_nanos(), health, connection: None, tasks })
     }
@@ -96,22 +96,23 @@ impl Driver {
             return Ok(());
         };
         tracing::info!("reloading the agent");
-        // What the agent printed about the previous configuration says nothing about this one.
+        // Discard events about the previous configuration.
         let queued: Vec<_> = std::iter::from_fn(|| run.events.try_recv().ok()).collect();
         for event in queued.into_iter().filter(|event| matches!(event, Event::Exited(_) | Event::Report(_))) {
             let _ = run.sender.send(event);
         }
         run.process.tail.clear();
-        (run.plan, run.tasks) = (plan.clone(), JoinSet::new());
+        run.plan = plan.clone();
+        run.tasks = JoinSet::new();
         if let Some(signal) = reload.signal {
             run.process.signal(signal);
             return Ok(());
         }
-        let (launcher, words, events) = (self.launcher.clone(), reload.command.clone(), run.sender.clone());
+        let (launcher, argv, events) = (self.launcher.clone(), reload.command.clone(), run.sender.clone());
         run.tasks.spawn(async move {
             let (executable, limit) = (&plan.desired.executable, launcher.settings.agent.timing.startup);
             let _ = events.send(
-                match launcher.run("the reload command", &words, executable, &directory, limit).await {
+                match launcher.run("the reload command", &argv, executable, &directory, limit).await {
                     Ok(()) => Event::Checked(launcher.check_health(executable).await),
                     Err(reason) => Event::ReloadFailed(reason),
                 },
@@ -138,10 +139,12 @@ impl Driver {
         let Some(run) = &mut self.run else { return };
         match event {
             Event::Exited(result) => {
-                let how = result.err().unwrap_or_else(|| "exited with code 0".to_owned());
-                tracing::info!("the agent {how}");
-                (run.started, run.connection, run.tasks) = (0, None, JoinSet::new());
-                self.feed(Input::Exited(format!("the agent {how}")));
+                let exit_reason = result.err().unwrap_or_else(|| "exited with code 0".to_owned());
+                tracing::info!("the agent {exit_reason}");
+                run.started = 0;
+                run.connection = None;
+                run.tasks = JoinSet::new();
+                self.feed(Input::Exited(format!("the agent {exit_reason}")));
             }
             // Only a candidate is blamed for output: a failed one can keep printing errors after its rollback.
             Event::ErrorOutput(_)
@@ -211,7 +214,7 @@ impl Driver {
         self.client.set_health(health);
     }
 
-    /// Reports a failure that the supervisor saw, with the component health that the agent reported last.
+    /// Reports a failure that the supervisor detected, with the agent's last reported component health.
     pub(super) fn report_down(&self, reason: &str) {
         let reason = self.explain(reason);
         tracing::warn!("{reason}");
@@ -223,7 +226,7 @@ impl Driver {
         self.report_health(health);
     }
 
-    /// Adds the agent's last output.
+    /// Appends the agent's last output to `reason`.
     pub(super) fn explain(&self, reason: &str) -> String {
         self.run.as_ref().map_or_else(|| reason.to_owned(), |run| run.process.tail.explain(reason))
     }

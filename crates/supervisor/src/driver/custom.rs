@@ -12,12 +12,12 @@ use super::Driver;
 use super::launcher::Launcher;
 use crate::plan::{Desired, Plan};
 
-/// Requests that may wait for their validation.
-const MAX_WAITING: usize = 8;
+/// Maximum number of queued validation requests.
+const MAX_QUEUED: usize = 8;
 
-/// Validates one candidate at a time, apart from trials and from the running agent.
+/// Validates one candidate at a time, independently of trials and of the running agent.
 pub(super) fn validator(launcher: Arc<Launcher>, client: Client) -> mpsc::Sender<Desired> {
-    let (sender, mut requests) = mpsc::channel::<Desired>(MAX_WAITING);
+    let (sender, mut requests) = mpsc::channel::<Desired>(MAX_QUEUED);
     tokio::spawn(async move {
         while let Some(desired) = requests.recv().await {
             let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone()).unwrap_or_default();
@@ -53,7 +53,7 @@ impl Driver {
         let mut desired = Desired { remote: Some(remote), fallback: false, ..self.current.desired.clone() };
         desired.reread(&self.launcher.settings.mode);
         if self.validator.try_send(desired).is_err() {
-            tracing::warn!("dropped a validation request: {MAX_WAITING} are waiting");
+            tracing::warn!("dropped a validation request: {MAX_QUEUED} are waiting");
         }
     }
 
@@ -65,7 +65,7 @@ impl Driver {
         }
     }
 
-    /// Exports do not queue during an outage: the server would take them for recent ones.
+    /// Exports are not queued during an outage, because the server would treat them as recent.
     pub(super) async fn relay_metrics(&self, export: Bytes) {
         if self.is_connected {
             send(&self.client, METRICS_CAPABILITY, "otlp", export).await;

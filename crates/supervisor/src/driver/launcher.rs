@@ -21,7 +21,7 @@ use crate::user::Account;
 /// The subdirectory that the running agent reads.
 pub(super) const CONFIG: &str = "config";
 
-/// What a Collector says about itself.
+/// A Collector's self-reported description and components.
 #[derive(Default)]
 pub(super) struct Identity {
     pub(super) description: wire::AgentDescription,
@@ -44,16 +44,16 @@ impl Launcher {
 
     /// The command line that starts the agent, with placeholders. A Collector reads its file from `directory`.
     pub(super) fn agent_command(&self, subcommand: Option<&str>, directory: &str) -> Vec<String> {
-        let mut words: Vec<_> = ["{executable}"].into_iter().chain(subcommand).map(str::to_owned).collect();
+        let mut argv: Vec<_> = ["{executable}"].into_iter().chain(subcommand).map(str::to_owned).collect();
         if self.link.is_some() {
-            words.extend(["--config".to_owned(), format!("{directory}/{CONFIG_FILE}")]);
+            argv.extend(["--config".to_owned(), format!("{directory}/{CONFIG_FILE}")]);
         }
-        [words, self.settings.agent.args.clone()].concat()
+        [argv, self.settings.agent.args.clone()].concat()
     }
 
     pub(super) fn spawn(
         &self,
-        words: &[String],
+        argv: &[String],
         executable: &Path,
         directory: &Path,
         events: Events,
@@ -64,9 +64,9 @@ impl Launcher {
                 .replace("{config_dir}", &directory.to_string_lossy())
                 .replace("{state_dir}", &self.storage.directory.to_string_lossy())
         };
-        let program = words.first().map(fill).unwrap_or_default();
+        let program = argv.first().map(fill).unwrap_or_default();
         let mut command = Command::new(&program);
-        command.args(words.iter().skip(1).map(fill));
+        command.args(argv.iter().skip(1).map(fill));
         if let Some(user) = &self.account {
             command.env("HOME", &user.home).env("USER", &user.name).env("LOGNAME", &user.name);
         }
@@ -79,22 +79,22 @@ impl Launcher {
             .map_err(|error| format!("cannot run {program} as user {}: {error}", crate::user::current_name()))
     }
 
-    /// Runs a command to its end. `what` names it in errors.
+    /// Runs a command to completion. `label` names it in errors.
     pub(super) async fn run(
         &self,
-        what: &str,
-        words: &[String],
+        label: &str,
+        argv: &[String],
         executable: &Path,
         directory: &Path,
         limit: Duration,
     ) -> Result<(), String> {
-        let (events, mut received) = mpsc::unbounded_channel();
-        let process = self.spawn(words, executable, directory, events, |_| {})?;
-        let result = match timeout(limit, exit(&mut received)).await {
+        let (events, mut events_rx) = mpsc::unbounded_channel();
+        let process = self.spawn(argv, executable, directory, events, |_| {})?;
+        let result = match timeout(limit, wait_for_exit(&mut events_rx)).await {
             Ok(result) => result,
             Err(_) => Err(format!("did not finish within {limit:?}")),
         };
-        result.map_err(|reason| process.tail.explain(&format!("{what} {reason}")))
+        result.map_err(|reason| process.tail.explain(&format!("{label} {reason}")))
     }
 
     /// Checks a candidate with the executable, arguments and environment that would run it. A different Collector
@@ -107,7 +107,7 @@ impl Launcher {
     /// Runs the validation command on a plan's files, written to this subdirectory.
     pub(super) async fn validate_in(&self, subdirectory: &str, plan: &Plan) -> Result<(), String> {
         let executable = &plan.desired.executable;
-        let words = match &self.settings.mode {
+        let argv = match &self.settings.mode {
             Mode::Collector(mode) if mode.validate => self.agent_command(Some("validate"), "{config_dir}"),
             Mode::Collector(_) => Vec::new(),
             Mode::Generic(mode) => mode.validate.clone(),
@@ -115,8 +115,8 @@ impl Launcher {
         if let Some(files) = &plan.files {
             // Written even without a command, so that a full disk fails before the agent is stopped.
             let directory = self.storage.write(subdirectory, files)?;
-            if !words.is_empty() {
-                self.run("validation", &words, executable, &directory, self.settings.agent.timing.startup)
+            if !argv.is_empty() {
+                self.run("validation", &argv, executable, &directory, self.settings.agent.timing.startup)
                     .await?;
             }
         }
@@ -127,13 +127,13 @@ impl Launcher {
     pub(super) async fn probe(&self, executable: &Path) -> Result<Option<Identity>, String> {
         let Mode::Collector(mode) = &self.settings.mode else { return Ok(None) };
         let directory = self.storage.write("probe", &collector::bootstrap(mode, self.port())?)?;
-        let (events, mut received) = mpsc::unbounded_channel();
+        let (events, mut events_rx) = mpsc::unbounded_channel();
         let process =
             self.spawn(&self.agent_command(None, "{config_dir}"), executable, &directory, events, |_| {})?;
-        let reason = match timeout(mode.bootstrap_timeout, identify(&mut received)).await {
+        let reason = match timeout(mode.bootstrap_timeout, identify(&mut events_rx)).await {
             Ok(Ok(identity)) => {
                 process.signal(Signal::SIGKILL);
-                let _ = exit(&mut received).await;
+                let _ = wait_for_exit(&mut events_rx).await;
                 return Ok(Some(identity));
             }
             Ok(Err(reason)) => reason,
@@ -152,9 +152,9 @@ impl Launcher {
         let limit = mode.health_timeout;
         let finished = match &mode.health {
             None => return Ok(()),
-            Some(HealthCheck::Command(words)) => {
+            Some(HealthCheck::Command(argv)) => {
                 let directory = self.storage.directory.join(CONFIG);
-                return self.run("the health check", words, executable, &directory, limit).await;
+                return self.run("the health check", argv, executable, &directory, limit).await;
             }
             Some(HealthCheck::Http(url)) => timeout(limit, generic::check_http(url)).await,
             Some(HealthCheck::Tcp(address)) => {
@@ -165,7 +165,7 @@ impl Launcher {
     }
 }
 
-async fn exit(events: &mut mpsc::UnboundedReceiver<Event>) -> Result<(), String> {
+async fn wait_for_exit(events: &mut mpsc::UnboundedReceiver<Event>) -> Result<(), String> {
     while let Some(event) = events.recv().await {
         if let Event::Exited(result) = event {
             return result;

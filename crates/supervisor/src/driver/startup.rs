@@ -42,7 +42,7 @@ pub(super) async fn start(
     let packages = uplink::packages(settings, directory, &Jobs(sender.clone()))?;
     let (desired, interrupted) = restore(&launcher, takeover, packages.as_ref())?;
     let hash = desired.remote.as_ref().map(|remote| remote.config_hash.clone());
-    let (current, refused) = match Plan::render(settings, desired.clone(), launcher.port()) {
+    let (current, rejection) = match Plan::render(settings, desired.clone(), launcher.port()) {
         Ok(plan) => (plan, None),
         Err(reason) => {
             (Plan::render(settings, Desired { remote: None, ..desired }, launcher.port())?, Some(reason))
@@ -65,7 +65,7 @@ pub(super) async fn start(
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),
         })?;
-    match (hash, refused) {
+    match (hash, rejection) {
         (Some(hash), Some(reason)) => {
             tracing::error!(reason, "not running the stored remote configuration");
             client.config_failed(hash, reason);
@@ -151,7 +151,8 @@ fn reset_stale_status(mut saved: Saved, stored: Option<&AgentRemoteConfig>) -> O
     if !lost && !last.error.starts_with(REFUSED) {
         return None;
     }
-    (last.status, last.interruptions) = (RemoteConfigStatuses::Applying, 0);
+    last.status = RemoteConfigStatuses::Applying;
+    last.interruptions = 0;
     last.error.clear();
     Some(saved)
 }

@@ -76,7 +76,7 @@ impl Sim {
         panic!("the timer spins: {:?}", self.machine);
     }
 
-    /// Nothing happens for `millis` minus one, and then this.
+    /// Asserts that nothing happens before `millis`, and returns the actions at that time.
     fn after(&mut self, millis: u64) -> Vec<Action> {
         assert_eq!(self.wait(millis - 1), []);
         self.wait(1)
@@ -97,7 +97,7 @@ fn restarts_back_off_and_a_stable_run_resets_the_backoff() {
 }
 
 #[test]
-fn a_starting_agent_is_not_reported_unhealthy_until_its_time_is_up() {
+fn starting_agent_is_not_reported_unhealthy_until_the_startup_timeout() {
     let mut sim = Sim::starting();
     assert_eq!(sim.feed(Input::Health(Err("starting".into()))), []);
     assert_eq!(sim.after(30_000), [ReportDown("the agent is not healthy after 30s: starting".into())]);
@@ -117,7 +117,7 @@ fn a_candidate_is_accepted_only_after_an_unbroken_healthy_window_and_its_commit(
 }
 
 #[test]
-fn a_crash_within_the_window_is_rejected_and_rolled_back_at_once() {
+fn crash_within_the_window_is_rejected_and_rolled_back_immediately() {
     let mut sim = Sim::trying();
     sim.feed(Input::Health(Ok(())));
     sim.wait(4999);
@@ -168,7 +168,7 @@ fn a_hung_agent_is_killed_and_restarted_with_backoff() {
 }
 
 #[test]
-fn an_equivalent_candidate_shares_the_fate_of_the_running_agent() {
+fn equivalent_candidate_takes_the_outcome_of_the_running_agent() {
     assert_eq!(Sim::running().feed(Input::Propose(Transition::None)), [Commit]);
 
     let mut sim = Sim::starting();
@@ -201,7 +201,7 @@ fn a_failed_reload_is_undone_by_a_reload_and_then_by_a_restart() {
 }
 
 #[test]
-fn an_empty_candidate_stops_the_agent_for_good() {
+fn empty_candidate_stops_the_agent_permanently() {
     let mut sim = Sim::running();
     sim.feed(Input::Propose(Transition::Stop));
     assert_eq!(sim.feed(Input::Validated(Ok(()))), [Terminate]);
@@ -237,11 +237,11 @@ fn a_shutdown_and_an_exit_in_either_order_end_without_a_restart() {
 fn any_order_of_events_runs_one_process_and_settles_every_trial_once() {
     for seed in 0..300 {
         let (mut random, mut sim) = (fastrand::Rng::with_seed(seed), Sim::starting());
-        let (mut alive, mut open, mut owed) = (true, false, None);
+        let (mut alive, mut open, mut pending) = (true, false, None);
         for _ in 0..300 {
             let result = if random.u8(..4) == 0 { Err("no".to_owned()) } else { Ok(()) };
             let transitions = [Transition::None, Transition::Reload, Transition::Restart, Transition::Stop];
-            let actions = match (owed.take(), random.u8(..7)) {
+            let actions = match (pending.take(), random.u8(..7)) {
                 (Some(Commit), _) => sim.feed(Input::Committed(result)),
                 (Some(_), _) => sim.feed(Input::Validated(result)),
                 (_, 0) if !open => {
@@ -261,12 +261,12 @@ fn any_order_of_events_runs_one_process_and_settles_every_trial_once() {
                 match action {
                     Start(_) => assert!(!std::mem::replace(&mut alive, true), "seed {seed}: two processes"),
                     Accept | Reject(_) => assert!(std::mem::take(&mut open), "seed {seed}: two verdicts"),
-                    Validate | Commit => owed = Some(action),
+                    Validate | Commit => pending = Some(action),
                     _ => {}
                 }
             }
             assert_eq!(sim.machine.is_busy(), open, "seed {seed}");
-            let waits = owed.is_some() || sim.machine.poll_timeout().is_some() || alive;
+            let waits = pending.is_some() || sim.machine.poll_timeout().is_some() || alive;
             assert!(waits || (sim.machine.idle && !open), "seed {seed}: stuck in {:?}", sim.machine);
         }
     }

@@ -11,13 +11,13 @@ fn check(text: &str) -> Result<(), String> {
     check_with(&Policy { components: None, paths, executables: Some(vec!["/opt/checks".into()]) }, text)
 }
 
-fn refused(text: &str, cause: &str) {
+fn assert_refused(text: &str, cause: &str) {
     let error = check(text).expect_err(text);
     assert!(error.contains(cause), "{text}: {error}");
 }
 
 #[test]
-fn paths_outside_the_list_are_refused_wherever_they_stand() {
+fn paths_outside_the_list_are_refused_in_any_section() {
     for text in [
         "receivers: {filelog: {include: [/srv/logs/a.log, /etc/shadow]}}",
         "receivers: {filelog: {include: ['/srv/logs*/x']}}",
@@ -30,34 +30,34 @@ fn paths_outside_the_list_are_refused_wherever_they_stand() {
         "exporters: {file: {path: /etc/cron.d/x}}",
         "service: {telemetry: {logs: {output_paths: [stderr, /etc/motd]}}}",
     ] {
-        refused(text, "is outside allow.paths");
+        assert_refused(text, "is outside allow.paths");
     }
 }
 
 #[test]
 fn indirection_cannot_hide_a_path() {
     for path in ["/srv/logs/../../etc/shadow", "etc/shadow", "'${env:HOME}/x'", "'/srv/logs/${env:X}'"] {
-        refused(&format!("receivers: {{filelog: {{include: [{path}]}}}}"), "must be an absolute path");
+        assert_refused(&format!("receivers: {{filelog: {{include: [{path}]}}}}"), "must be an absolute path");
     }
-    refused("receivers: {future: {source: '${env:NONE:-/etc/shadow}'}}", "must be an absolute path");
+    assert_refused("receivers: {future: {source: '${env:NONE:-/etc/shadow}'}}", "must be an absolute path");
     for value in
         ["${file:/etc/shadow}", "a $$${yaml:x}", "${env:NONE:-include: [/etc]}", "${${env:A}}", "${file:-x}"]
     {
-        refused(&format!("receivers: {{filelog: '{value}'}}"), "only ${env:NAME}");
+        assert_refused(&format!("receivers: {{filelog: '{value}'}}"), "only ${env:NAME}");
     }
-    refused("receivers: '${env:NONE:-journald:}'", "must be a map");
-    refused("'receivers::filelog::include': [x]", "nested keys");
+    assert_refused("receivers: '${env:NONE:-journald:}'", "must be a map");
+    assert_refused("'receivers::filelog::include': [x]", "nested keys");
 }
 
 #[test]
 fn a_symbolic_link_out_of_an_allowed_directory_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    std::os::unix::fs::symlink("/etc", folder.path().join("link")).unwrap();
-    let policy = Policy { paths: Some(vec![folder.path().to_owned()]), ..Policy::default() };
+    let dir = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("/etc", dir.path().join("link")).unwrap();
+    let policy = Policy { paths: Some(vec![dir.path().to_owned()]), ..Policy::default() };
     let read = |name| {
         check_with(
             &policy,
-            &format!("receivers: {{filelog: {{include: ['{}/{name}']}}}}", folder.path().display()),
+            &format!("receivers: {{filelog: {{include: ['{}/{name}']}}}}", dir.path().display()),
         )
     };
     assert_eq!(read("new/*.log"), Ok(()));
@@ -67,9 +67,9 @@ fn a_symbolic_link_out_of_an_allowed_directory_is_refused() {
 #[test]
 fn only_listed_executables_may_be_named() {
     assert_eq!(check("receivers: {exec: {command: /opt/checks/disk}}"), Ok(()));
-    refused("receivers: {exec: {command: /srv/logs/upload}}", "is outside allow.executables");
-    refused("receivers: {jmx: {jar_path: /tmp/x.jar}}", "is outside allow.executables");
-    refused("receivers: {exec: {command: sh}}", "must be an absolute path");
+    assert_refused("receivers: {exec: {command: /srv/logs/upload}}", "is outside allow.executables");
+    assert_refused("receivers: {jmx: {jar_path: /tmp/x.jar}}", "is outside allow.executables");
+    assert_refused("receivers: {exec: {command: sh}}", "must be an absolute path");
 }
 
 #[test]

@@ -29,7 +29,7 @@ const COMMON_KEYS: &[&str] = &[
     "own_metrics_interval",
     "package",
 ];
-/// The last three switch on, in the upstream supervisor, what is always on here.
+/// The last three enable upstream supervisor features that are always on here.
 const COLLECTOR_KEYS: &[&str] = &[
     "bootstrap_timeout",
     "opamp_server_port",
@@ -45,23 +45,23 @@ const GENERIC_KEYS: &[&str] = &["remote_files", "validate", "reload", "health"];
 pub(super) fn parse(field: &Field<'_>) -> Result<(Agent, Mode), String> {
     let is_generic = |mode: &str| ["collector", "generic"].contains(&mode).then(|| mode == "generic");
     let (mode, reload) = if field.get("mode").parsed("collector or generic", is_generic)? == Some(true) {
-        field.only(&[COMMON_KEYS, GENERIC_KEYS].concat())?;
+        field.deny_unknown(&[COMMON_KEYS, GENERIC_KEYS].concat())?;
         (Mode::Generic(generic(field)?), reload(&field.get("reload"))?)
     } else {
         if field.get("access_dirs").is_present() {
             return Err(field.get("access_dirs").error("use allow.paths instead"));
         }
-        field.known(&[COMMON_KEYS, COLLECTOR_KEYS].concat())?;
+        field.warn_unknown(&[COMMON_KEYS, COLLECTOR_KEYS].concat())?;
         let hup = Reload { signal: Some(Signal::SIGHUP), command: Vec::new(), error_output: None };
         (Mode::Collector(collector(field)?), field.get("use_hup_config_reload").flag(false)?.then_some(hup))
     };
     let (description, package) = (field.get("description"), field.get("package"));
-    description.known(&[
+    description.warn_unknown(&[
         "identifying_attributes",
         "non_identifying_attributes",
         "include_resource_attributes",
     ])?;
-    package.known(&["agent_binary", "public_keys"])?;
+    package.warn_unknown(&["agent_binary", "public_keys"])?;
     let executable = field.get("executable").required()?;
     let agent = Agent {
         args: field.get("args").list()?,
@@ -171,21 +171,21 @@ fn generic(field: &Field<'_>) -> Result<Generic, String> {
 
 fn command(field: &Field<'_>) -> Result<Vec<String>, String> {
     match field.list()? {
-        words if words.len() == 1 && words[0].contains(' ') => {
+        argv if argv.len() == 1 && argv[0].contains(' ') => {
             Err(field.error("expected a list such as [nginx, -t]; commands do not run in a shell"))
         }
-        words => Ok(words),
+        argv => Ok(argv),
     }
 }
 
 fn health_check(field: &Field<'_>) -> Result<Option<HealthCheck>, String> {
-    field.only(&["http", "tcp", "command", "interval", "timeout"])?;
+    field.deny_unknown(&["http", "tcp", "command", "interval", "timeout"])?;
     let plain_url = |text: &str| url::Url::parse(text).ok().filter(|url| url.scheme() == "http");
     let address = |text: &str| crate::generic::host_and_port(text).map(|_| text.to_owned());
     let checks = [
         field.get("http").parsed("an http:// URL", plain_url)?.map(HealthCheck::Http),
         field.get("tcp").parsed("HOST:PORT", address)?.map(HealthCheck::Tcp),
-        Some(command(&field.get("command"))?).filter(|words| !words.is_empty()).map(HealthCheck::Command),
+        Some(command(&field.get("command"))?).filter(|argv| !argv.is_empty()).map(HealthCheck::Command),
     ];
     let mut checks = checks.into_iter().flatten();
     match (checks.next(), checks.next()) {
@@ -195,7 +195,7 @@ fn health_check(field: &Field<'_>) -> Result<Option<HealthCheck>, String> {
 }
 
 fn reload(field: &Field<'_>) -> Result<Option<Reload>, String> {
-    field.only(&["signal", "command", "error_output"])?;
+    field.deny_unknown(&["signal", "command", "error_output"])?;
     let (signal, command) = (signal(&field.get("signal"))?, command(&field.get("command"))?);
     match (field.is_present(), signal.is_some() == command.is_empty()) {
         (false, _) => Ok(None),

@@ -32,7 +32,7 @@ impl<'a> Field<'a> {
         Self {
             node: entry.map(|entry| &*entry.value),
             path: if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) },
-            line: entry.map_or(0, |entry| entry.place.line),
+            line: entry.map_or(0, |entry| entry.position.line),
             context: self.context,
         }
     }
@@ -42,7 +42,7 @@ impl<'a> Field<'a> {
     }
 
     fn value(&self) -> Option<&'a Value> {
-        self.node.filter(|node| !node.is_nothing()).map(|node| &node.value)
+        self.node.filter(|node| !node.is_null_or_empty()).map(|node| &node.value)
     }
 
     pub(super) fn error(&self, reason: impl std::fmt::Display) -> String {
@@ -65,16 +65,16 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Warns about other keys, which a newer upstream supervisor may have added.
-    pub(super) fn known(&self, keys: &[&str]) -> Result<(), String> {
+    /// Warns about keys not in `keys`, which a newer upstream supervisor may have added.
+    pub(super) fn warn_unknown(&self, keys: &[&str]) -> Result<(), String> {
         for key in self.keys()?.into_iter().filter(|key| !keys.contains(key)) {
             self.get(key).warn("unsupported key, ignored");
         }
         Ok(())
     }
 
-    /// Rejects other keys.
-    pub(super) fn only(&self, keys: &[&str]) -> Result<(), String> {
+    /// Rejects keys not in `keys`.
+    pub(super) fn deny_unknown(&self, keys: &[&str]) -> Result<(), String> {
         match self.keys()?.into_iter().find(|key| !keys.contains(key)) {
             Some(key) => Err(self.get(key).error(format!("unknown key; expected {}", keys.join(", ")))),
             None => Ok(()),
@@ -122,7 +122,7 @@ impl<'a> Field<'a> {
         items.iter().map(|item| text(item)).collect()
     }
 
-    /// Tells an absent key from an empty list.
+    /// Like `list`, but distinguishes an absent key from an empty list.
     pub(super) fn optional_list(&self) -> Result<Option<Vec<String>>, String> {
         self.node.map(|_| self.list()).transpose()
     }

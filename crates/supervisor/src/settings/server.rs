@@ -20,7 +20,7 @@ pub(crate) struct Server {
 }
 
 pub(super) fn parse(field: &Field<'_>, extensions: &Field<'_>) -> Result<Server, String> {
-    field.known(&["endpoint", "headers", "tls", "auth", "request_certificate"])?;
+    field.warn_unknown(&["endpoint", "headers", "tls", "auth", "request_certificate"])?;
     let url = field.get("endpoint").required()?;
     let endpoint = Endpoint::parse(&url).map_err(|error| field.get("endpoint").error(error))?;
     let mut headers = HeaderMap::new();
@@ -80,7 +80,7 @@ fn authenticate(server: &mut Server, kind: &str, extension: &Field<'_>) -> Resul
 }
 
 fn tls(field: &Field<'_>) -> Result<(Tls, Option<Vec<u8>>), String> {
-    field.known(&[
+    field.warn_unknown(&[
         "ca_file",
         "ca_pem",
         "cert_file",

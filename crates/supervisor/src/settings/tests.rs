@@ -21,13 +21,13 @@ fn parse(text: &str) -> Result<Settings, String> {
     Settings::parse(text.as_bytes(), &Fixture)
 }
 
-/// Minimal settings; `more` continues the `agent` section.
-pub(crate) fn settings(more: &str) -> Settings {
-    parse(&minimal(more)).unwrap()
+/// Minimal settings; `extra` continues the `agent` section.
+pub(crate) fn settings(extra: &str) -> Settings {
+    parse(&minimal(extra)).unwrap()
 }
 
-fn minimal(more: &str) -> String {
-    format!("server: {{endpoint: 'wss://example.com/v1/opamp'}}\nagent:\n  executable: /bin/otelcol\n{more}")
+fn minimal(extra: &str) -> String {
+    format!("server: {{endpoint: 'wss://example.com/v1/opamp'}}\nagent:\n  executable: /bin/otelcol\n{extra}")
 }
 
 #[test]
@@ -86,8 +86,8 @@ fn authenticator_extensions_become_headers() {
 }
 
 #[test]
-fn mistakes_name_the_line_the_key_and_the_fix() {
-    for (more, want) in [
+fn errors_name_the_line_the_key_and_the_fix() {
+    for (extra, want) in [
         ("  config_apply_timeout: 5", "line 4: agent.config_apply_timeout: expected a duration"),
         ("  config_files: [/none.yaml]", "line 4: agent.config_files: cannot read /none.yaml"),
         ("  env: [A=b]", "line 4: agent.env: expected a map"),
@@ -102,8 +102,8 @@ fn mistakes_name_the_line_the_key_and_the_fix() {
         ("  mode: generic\n  reload: {}", "line 5: agent.reload: set either signal or command"),
         ("  mode: generic\nallow: {paths: []}", "line 5: allow.paths: unknown key"),
     ] {
-        let error = parse(&minimal(more)).err().unwrap();
-        assert!(error.starts_with(want), "{more}: {error}");
+        let error = parse(&minimal(extra)).err().unwrap();
+        assert!(error.starts_with(want), "{extra}: {error}");
     }
     assert_eq!(parse("").err().unwrap(), "server.endpoint: a value is required");
 }

@@ -1,8 +1,8 @@
-//! The ids of requirements (`SEQ-4`) and of cases (`S34`), and how a test's name carries them (`seq_4_…`, `s34_…`).
+//! Requirement IDs (`SEQ-4`) and case IDs (`S34`), and how test names encode them (`seq_4_…`, `s34_…`).
 
 use std::collections::BTreeSet;
 
-/// The list of ids, in its order.
+/// The list of IDs, in file order.
 #[derive(Debug, Default)]
 pub(super) struct Ids {
     listed: Vec<String>,
@@ -32,8 +32,8 @@ impl Ids {
         self.known.iter().map(String::as_str)
     }
 
-    /// Ids that stand in the list a second time, with their lines.
-    pub(super) fn repeated(&self) -> impl Iterator<Item = (usize, &str)> {
+    /// Duplicate IDs with their line numbers.
+    pub(super) fn duplicates(&self) -> impl Iterator<Item = (usize, &str)> {
         self.listed
             .iter()
             .enumerate()
@@ -41,8 +41,8 @@ impl Ids {
             .map(|(i, id)| (i + 1, id.as_str()))
     }
 
-    /// The ids at the beginning of a test's name, known or not.
-    pub(super) fn carried_by(&self, name: &str) -> Vec<String> {
+    /// The IDs that a test name starts with, whether known or not.
+    pub(super) fn in_test_name(&self, name: &str) -> Vec<String> {
         let name = name.to_lowercase();
         let name = name.strip_prefix("test_").unwrap_or(&name);
         let mut words = name.split(['_', ' ', '-', ':']).peekable();
@@ -70,7 +70,7 @@ fn is_number(word: &str) -> bool {
     !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// A letter for whose fault it is, and a number.
+/// A case ID is a letter for the component at fault, followed by a number.
 fn is_case(word: &str) -> bool {
     word.strip_prefix(['s', 'c', 'v', 'h']).is_some_and(is_number)
 }
@@ -80,20 +80,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_carries_the_ids_it_begins_with() {
+    fn leading_ids_are_parsed_from_test_names() {
         let ids = Ids::parse("SEQ-4\nHTTP-12\nS2A-1\nS34\n");
-        assert_eq!(ids.carried_by("seq_4_s34_it_asks"), ["SEQ-4", "S34"]);
-        assert_eq!(ids.carried_by("seq_4_and_http_12_agree_and_s34"), ["SEQ-4", "HTTP-12"]);
-        assert_eq!(ids.carried_by("test_http_12_waits"), ["HTTP-12"]);
-        assert_eq!(ids.carried_by("s2a_1_answers"), ["S2A-1"]);
-        assert_eq!(ids.carried_by("HTTP-12: waits"), ["HTTP-12"]);
-        assert_eq!(ids.carried_by("a_gap_http_12"), Vec::<String>::new());
-        assert_eq!(ids.carried_by("seq_numbers"), Vec::<String>::new());
+        assert_eq!(ids.in_test_name("seq_4_s34_it_asks"), ["SEQ-4", "S34"]);
+        assert_eq!(ids.in_test_name("seq_4_and_http_12_agree_and_s34"), ["SEQ-4", "HTTP-12"]);
+        assert_eq!(ids.in_test_name("test_http_12_waits"), ["HTTP-12"]);
+        assert_eq!(ids.in_test_name("s2a_1_answers"), ["S2A-1"]);
+        assert_eq!(ids.in_test_name("HTTP-12: waits"), ["HTTP-12"]);
+        assert_eq!(ids.in_test_name("a_gap_http_12"), Vec::<String>::new());
+        assert_eq!(ids.in_test_name("seq_numbers"), Vec::<String>::new());
     }
 
     #[test]
-    fn an_id_listed_twice_is_seen() {
+    fn duplicate_id_is_detected() {
         let ids = Ids::parse("A-1\nB-1\nA-1\n");
-        assert_eq!(ids.repeated().collect::<Vec<_>>(), [(3, "A-1")]);
+        assert_eq!(ids.duplicates().collect::<Vec<_>>(), [(3, "A-1")]);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::super::finding::Finding;
 use super::ids::Ids;
 
-/// What a row says about its id; the head of the page explains them.
+/// A row's conformance state, as defined at the top of the page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {
     Tested,
@@ -32,7 +32,7 @@ pub(super) struct Row {
     pub(super) id: String,
     pub(super) state: State,
     pub(super) reason: String,
-    /// What stands in backticks in the last column.
+    /// The backticked items in the last column.
     pub(super) references: Vec<String>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Reads every table with a column `state`; what cannot be read is a finding.
+    /// Parses every table with a `state` column. Invalid rows become findings.
     pub(super) fn parse(page: &str, text: &str, ids: &Ids) -> (Self, Vec<Finding>) {
         let mut table = Self::default();
         let mut findings = Vec::new();
@@ -57,14 +57,14 @@ impl Table {
                 _ if columns.is_none() => {}
                 cells => match row(index + 1, cells, columns, ids) {
                     Ok(row) => table.rows.push(row),
-                    Err((what, remedy)) => findings.push(Finding::new(page, index + 1, what, remedy)),
+                    Err((message, remedy)) => findings.push(Finding::new(page, index + 1, message, remedy)),
                 },
             }
         }
         (table, findings)
     }
 
-    /// How many rows have which state.
+    /// The number of rows in each state.
     pub(crate) fn summary(&self) -> String {
         let mut counts: BTreeMap<State, usize> = BTreeMap::new();
         for row in &self.rows {
@@ -97,7 +97,7 @@ fn row(
     Ok(Row { line, id: id.to_owned(), state, reason: reason.to_owned(), references })
 }
 
-/// The cells of a line of a table; none for any other line.
+/// The cells of a table row; empty for any other line.
 fn cells(line: &str) -> Vec<&str> {
     let line = line.trim();
     let Some(inner) = line.strip_prefix('|').and_then(|line| line.strip_suffix('|')) else {

@@ -1,4 +1,4 @@
-//! Calls about single sign-on, second factors and tokens for CI jobs.
+//! Client methods for single sign-on, second factors and CI tokens.
 
 use std::time::Duration;
 
@@ -106,15 +106,15 @@ impl Client {
     /// `ACTIONS_ID_TOKEN_REQUEST_URL` and `ACTIONS_ID_TOKEN_REQUEST_TOKEN`.
     pub async fn github_id_token(url: &str, bearer: &str, audience: &str) -> Result<String, ClientError> {
         let client = Self::new(url, &Trust::System, None)?;
-        let shown = url.split('?').next().unwrap_or_default();
+        let display_url = url.split('?').next().unwrap_or_default();
         let separator = if url.contains('?') { '&' } else { '?' };
         let request = client.http.get(format!("{url}{separator}audience={}", path_part(audience)));
         let sent = request.bearer_auth(bearer).timeout(Duration::from_secs(30)).send().await;
-        let response = sent.map_err(|error| unreachable(shown, &error))?;
+        let response = sent.map_err(|error| unreachable(display_url, &error))?;
         let status = response.status();
         let body: serde_json::Value = response.json().await.unwrap_or_default();
         body["value"].as_str().map(str::to_owned).ok_or_else(|| ClientError::Unexpected {
-            url: shown.to_owned(),
+            url: display_url.to_owned(),
             reason: format!("HTTP {status} without a token"),
         })
     }

@@ -1,4 +1,4 @@
-//! Calls about Git sources.
+//! Client methods for Git sources.
 
 use reqwest::Method;
 

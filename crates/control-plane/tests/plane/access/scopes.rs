@@ -1,4 +1,5 @@
-//! Two teams on one server. Every name of the team `zebra` contains that word, so a response that leaks one shows it.
+//! Two teams on one server. Every name of the team `zebra` contains that word, so a leak in any response is easy to
+//! detect.
 
 mod agents;
 mod projects;
@@ -9,10 +10,10 @@ use opamp_proto::hash::sha256;
 use opamp_proto::wire::AgentCapabilities as Bit;
 use reqwest::Client;
 use serde_json::{Value, json};
-use testkit::{Machine, Opening, Operator};
+use testkit::{HelloOptions, Machine, Operator};
 
 use crate::configs::{GOOD, file};
-use crate::hosts::{Living, opened};
+use crate::hosts::{RunningHost, start_host_with};
 use crate::offers::Poller;
 use crate::world::{PASSWORD, World, attribute, uid};
 
@@ -23,7 +24,7 @@ struct Team {
     token: String,
     agent: Poller,
     uid: String,
-    host: Living,
+    host: RunningHost,
 }
 
 struct Teams {
@@ -45,29 +46,29 @@ fn compose(text: &str) -> Value {
 }
 
 impl Team {
-    /// A user with a host and an enrolled agent. The agent claims to be of the team `other`.
+    /// Creates a user with a host and an enrolled agent. The agent claims to belong to the team `other`.
     async fn new(world: &World, admin: &Operator, (name, other): (&'static str, &str), number: u8) -> Self {
         let login = format!("{name}-user");
         let new = json!({ "name": login, "role": "operator", "password": PASSWORD, "scope": scope(name) });
-        admin.done("POST", "/users", new).await;
+        admin.call_ok("POST", "/users", new).await;
         let user = Operator::log_in(world.console, &login, PASSWORD).await;
 
         let machine = Machine::named(&format!("{name}-host"));
-        let join = admin.done("POST", "/join-tokens", json!({})).await;
+        let join = admin.call_ok("POST", "/join-tokens", json!({})).await;
         let joined = machine.join(world.console, join["token"].as_str().unwrap()).await.ok().unwrap();
         let features = ["builds", "jobs", "backups", "streams"].map(str::to_owned).to_vec();
-        let opening = Opening {
+        let opening = HelloOptions {
             features,
             facts: Some(Facts { ingress: true, ..machine.facts() }),
-            ..Opening::default()
+            ..HelloOptions::default()
         };
-        let host = opened(world, &joined, &machine, opening).await;
-        admin.done("PATCH", &format!("/hosts/{name}-host"), json!({ "labels": { "team": name } })).await;
+        let host = start_host_with(world, &joined, &machine, opening).await;
+        admin.call_ok("PATCH", &format!("/hosts/{name}-host"), json!({ "labels": { "team": name } })).await;
 
         let mut agent =
             Poller::new(world, number, "amd64", &[Bit::AcceptsRemoteConfig, Bit::ReportsRemoteConfig]);
-        let made = user.done("POST", "/tokens", json!({ "label": format!("{name}-token") })).await;
-        made["token"].as_str().unwrap().clone_into(&mut agent.token);
+        let created = user.call_ok("POST", "/tokens", json!({ "label": format!("{name}-token") })).await;
+        created["token"].as_str().unwrap().clone_into(&mut agent.token);
         let description = agent.state.agent_description.as_mut().unwrap();
         description.identifying_attributes[0] = attribute("service.name", &format!("{name}-agent"));
         description.non_identifying_attributes.extend([
@@ -78,16 +79,20 @@ impl Team {
         agent.state.remote_config_status = Some(Default::default());
         agent.poll().await;
         let session = json!({ "username": login, "password": PASSWORD, "want_token": true });
-        let token = user.done("POST", "/session", session).await["token"].as_str().unwrap().to_owned();
+        let token = user.call_ok("POST", "/session", session).await["token"].as_str().unwrap().to_owned();
         Self { name, user, token, agent, uid: uid(number).to_string(), host }
     }
 
     /// Deploys the project `NAME-shop`, and returns the deployment's ID.
     async fn deploy(&self, text: &str) -> String {
-        let begun =
-            self.user.done("POST", &format!("/projects/{}-shop/deployments", self.name), compose(text)).await;
-        let id = begun["id"].as_str().unwrap().to_owned();
-        self.user.when("the deployment", &format!("/deployments/{id}"), |it| it["state"] == "done").await;
+        let started = self
+            .user
+            .call_ok("POST", &format!("/projects/{}-shop/deployments", self.name), compose(text))
+            .await;
+        let id = started["id"].as_str().unwrap().to_owned();
+        self.user
+            .poll_until("the deployment", &format!("/deployments/{id}"), |it| it["state"] == "done")
+            .await;
         id
     }
 
@@ -95,14 +100,18 @@ impl Team {
     async fn assign(&self, priority: i32) -> Value {
         let config = format!("{}-config", self.name);
         self.user
-            .done(
+            .call_ok(
                 "POST",
                 "/configs",
                 json!({ "name": config, "files": file(&format!("# {config}\n{GOOD}")) }),
             )
             .await;
         self.user
-            .done("POST", "/assignments", json!({ "config": config, "selector": "", "priority": priority }))
+            .call_ok(
+                "POST",
+                "/assignments",
+                json!({ "config": config, "selector": "", "priority": priority }),
+            )
             .await
     }
 }
@@ -111,8 +120,8 @@ impl Teams {
     async fn start() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let world = World::start(dir.path()).await;
-        let admin = crate::fleet::first(&world).await;
-        admin.done("PATCH", "/ingress", json!({ "acme_directory": "https://ca.invalid/dir" })).await;
+        let admin = crate::fleet::first_admin(&world).await;
+        admin.call_ok("PATCH", "/ingress", json!({ "acme_directory": "https://ca.invalid/dir" })).await;
         let ant = Team::new(&world, &admin, ("ant", "other"), 1).await;
         let zebra = Team::new(&world, &admin, ("zebra", "ant"), 2).await;
         Self { world, client: Client::new(), admin, ant, zebra, _dir: dir }
@@ -121,8 +130,8 @@ impl Teams {
     /// A request to the built-in registry.
     async fn registry(&self, team: &Team, method: &str, path: &str, body: &str) -> (u16, String) {
         let request = self.client.request(method.parse().unwrap(), format!("{}/v2/{path}", self.world.url()));
-        let answer = request.basic_auth("x", Some(&team.token)).body(body.to_owned()).send().await.unwrap();
-        (answer.status().as_u16(), answer.text().await.unwrap())
+        let response = request.basic_auth("x", Some(&team.token)).body(body.to_owned()).send().await.unwrap();
+        (response.status().as_u16(), response.text().await.unwrap())
     }
 
     /// Pushes the image `NAME-shop/app:1`, and returns the digest of its only blob.
@@ -141,8 +150,16 @@ impl Teams {
     }
 }
 
-/// A call that must fail with this status and these words.
-async fn refused(user: &Operator, (method, path): (&str, &str), body: Value, (status, words): (u16, &str)) {
-    let (got, problem) = user.call(method, path, body.clone()).await;
-    assert!(got == status && problem.to_string().contains(words), "{method} {path} {body}: {got} {problem}");
+/// Asserts that a call fails with this status and message.
+async fn assert_refused(
+    user: &Operator,
+    (method, path): (&str, &str),
+    body: Value,
+    (status, message): (u16, &str),
+) {
+    let (actual, problem) = user.call(method, path, body.clone()).await;
+    assert!(
+        actual == status && problem.to_string().contains(message),
+        "{method} {path} {body}: {actual} {problem}"
+    );
 }

@@ -10,7 +10,7 @@ async fn each_layer_changes_rolls_back_and_deletes_only_its_own_resources() {
     let dir = tempfile::tempdir().unwrap();
     let (_world, operator, mut bridge) = start(&dir, &["ns/a=web", "ns/a=typo ns/b=web"]).await;
     let shop = json!({ "name": "shop", "files": files("shop/new=${attr:service.name}") });
-    operator.done("POST", "/configs", shop).await;
+    operator.call_ok("POST", "/configs", shop).await;
     let images = |bridge: &super::sim::Bridge| {
         let image =
             |(name, one): (&String, &Value)| format!("{name}={}", one["spec"]["image"].as_str().unwrap());
@@ -24,13 +24,13 @@ async fn each_layer_changes_rolls_back_and_deletes_only_its_own_resources() {
     assert_eq!(images(&bridge), both);
 
     let to = json!({ "revision": 2, "strategy": { "on_failure": "rollback" } });
-    operator.done("POST", "/assignments/1/revision", to).await;
+    operator.call_ok("POST", "/assignments/1/revision", to).await;
     until_state(&operator, &mut bridge, "/assignments/1", "rolled back").await;
     assert_eq!((images(&bridge).as_str(), bridge.deleted.len()), (both, 0));
 
-    let impact = operator.done("GET", "/assignments/2/clear-preview", Value::Null).await;
+    let impact = operator.call_ok("GET", "/assignments/2/clear-preview", Value::Null).await;
     assert_eq!(deletions(&impact), ["shop/new"]);
-    operator.done("DELETE", "/assignments/2?clear=true", Value::Null).await;
+    operator.call_ok("DELETE", "/assignments/2?clear=true", Value::Null).await;
     until(&operator, &mut bridge, "/assignments", |all| all["total"] == 1).await;
     assert_eq!(images(&bridge), "ns/a=web ns/b=original ns/c=original");
 }

@@ -1,4 +1,5 @@
-//! A Bridge's resources are Collectors to import, validate, diff and draw, and a Bridge that restarts is the same agent.
+//! A Bridge's resources can be imported, validated, diffed and graphed like Collectors, and a restarted Bridge is the
+//! same agent.
 
 use serde_json::{Value, json};
 use testkit::Operator;
@@ -18,16 +19,17 @@ spec:
     service: {pipelines: {logs: {receivers: [otlp], exporters: [otlp]}}}
 ";
 
-fn each(list: &Value, keys: &[&str]) -> Vec<String> {
+fn format_rows(list: &Value, keys: &[&str]) -> Vec<String> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let line = |item: &Value| keys.iter().map(|key| text(&item[key])).collect::<Vec<_>>().join(" | ");
     list.as_array().unwrap().iter().map(line).collect()
 }
 
 async fn problems(operator: &Operator, name: &str, body: &str) -> Vec<String> {
-    let check =
-        operator.done("POST", "/configs/check", json!({ "files": [{ "name": name, "body": body }] })).await;
-    each(&check["problems"], &["line", "severity", "message"])
+    let check = operator
+        .call_ok("POST", "/configs/check", json!({ "files": [{ "name": name, "body": body }] }))
+        .await;
+    format_rows(&check["problems"], &["line", "severity", "message"])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -74,22 +76,26 @@ async fn resources_and_likely_typos_are_checked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn resources_are_named_diffed_and_drawn_one_by_one() {
+async fn resources_are_named_diffed_and_graphed_individually() {
     let dir = tempfile::tempdir().unwrap();
     let (_world, operator, _bridge) = start(&dir, &[]).await;
     let named = RESOURCE.replace("{labels", "{namespace: ns, name: b, labels");
     let files =
         |a: &str| json!([{ "name": "ns/a.yaml", "body": a }, { "name": "gateway.yaml", "body": named }]);
-    let made = operator.done("POST", "/configs", json!({ "name": "web", "files": files(RESOURCE) })).await;
-    assert_eq!(each(&made["files"], &["name", "content_type"]), ["ns/a | text/yaml", "ns/b | text/yaml"]);
+    let created =
+        operator.call_ok("POST", "/configs", json!({ "name": "web", "files": files(RESOURCE) })).await;
+    assert_eq!(
+        format_rows(&created["files"], &["name", "content_type"]),
+        ["ns/a | text/yaml", "ns/b | text/yaml"]
+    );
     let changed = RESOURCE.replace("old", "new").replace("image: one", "image: two");
-    operator.done("POST", "/configs/web/revisions", json!({ "files": files(&changed) })).await;
-    let diff = operator.done("GET", "/configs/web/diff?from=1&to=2", Value::Null).await;
+    operator.call_ok("POST", "/configs/web/revisions", json!({ "files": files(&changed) })).await;
+    let diff = operator.call_ok("GET", "/configs/web/diff?from=1&to=2", Value::Null).await;
     let expected = ["ns/a | spec.image: one → two", "ns/a: otlp | endpoint: old → new"];
-    assert_eq!(each(&diff["changes"], &["name", "detail"]), expected);
-    let graph = operator.done("GET", "/configs/web/pipelines", Value::Null).await;
+    assert_eq!(format_rows(&diff["changes"], &["name", "detail"]), expected);
+    let graph = operator.call_ok("GET", "/configs/web/pipelines", Value::Null).await;
     let expected = ["ns/a: logs | logs | changed", "ns/b: logs | logs | null"];
-    assert_eq!(each(&graph["pipelines"], &["name", "signal", "change"]), expected);
+    assert_eq!(format_rows(&graph["pipelines"], &["name", "signal", "change"]), expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -100,10 +106,10 @@ async fn an_import_has_only_the_managed_resources_as_they_can_be_applied() {
     bridge.id = Some("cluster-1");
     bridge.restart();
     bridge.poll().await;
-    let asked = json!({ "agent": bridge.instance_uid().to_string(), "name": "web" });
-    let made = operator.done("POST", "/configs/import", asked).await;
-    assert_eq!(each(&made["files"], &["name"]), THREE);
-    for body in each(&made["files"], &["body"]) {
+    let request = json!({ "agent": bridge.instance_uid().to_string(), "name": "web" });
+    let created = operator.call_ok("POST", "/configs/import", request).await;
+    assert_eq!(format_rows(&created["files"], &["name"]), THREE);
+    for body in format_rows(&created["files"], &["body"]) {
         assert!(!["status", "resourceVersion", "uid"].iter().any(|key| body.contains(key)), "{body}");
     }
 }
@@ -116,8 +122,8 @@ async fn a_bridge_that_restarts_keeps_its_identity_labels_and_pin() {
     bridge.restart();
     bridge.poll().await;
     let path = bridge.path();
-    operator.done("PUT", &format!("{path}/labels"), json!({ "labels": { "env": "prod" } })).await;
-    operator.done("PUT", &format!("{path}/config"), json!({ "config": "web", "revision": 1 })).await;
+    operator.call_ok("PUT", &format!("{path}/labels"), json!({ "labels": { "env": "prod" } })).await;
+    operator.call_ok("PUT", &format!("{path}/config"), json!({ "config": "web", "revision": 1 })).await;
     crate::configs::assign(&operator, json!({})).await;
     until_config(&operator, &mut bridge, "in sync", "").await;
 
@@ -131,7 +137,8 @@ async fn a_bridge_that_restarts_keeps_its_identity_labels_and_pin() {
 
     // Another cluster has the same token, cluster name and resource names.
     let mut other = Bridge::new(&world, &THREE);
-    (other.id, other.starts) = (Some("cluster-2"), 10);
+    other.id = Some("cluster-2");
+    other.starts = 10;
     other.poll().await;
     assert_ne!(other.path(), path);
     until_config(&operator, &mut other, "in sync", "").await;
@@ -145,7 +152,8 @@ async fn a_bridge_without_resources_is_known_by_the_only_cluster_name_of_its_tok
     let mut paths = Vec::new();
     for (starts, name) in [(1, "prod"), (2, "prod"), (3, "stage"), (4, "prod")] {
         let mut bridge = Bridge::new(&world, &[]);
-        (bridge.name, bridge.starts) = (Some(name), starts);
+        bridge.name = Some(name);
+        bridge.starts = starts;
         bridge.poll().await;
         paths.push(bridge.path());
     }

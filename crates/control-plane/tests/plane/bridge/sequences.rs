@@ -1,5 +1,5 @@
-//! Seeded sequences of what operators, `kubectl` and restarts do to a Bridge. A resource may be deleted only if a plan
-//! listed it, and one that no revision names stays exactly as `kubectl` left it.
+//! Seeded sequences of operator actions, `kubectl` changes and Bridge restarts. A resource may be deleted only if a
+//! plan listed it, and one that no revision names stays exactly as `kubectl` left it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,42 +22,43 @@ struct Run {
     /// The resources that plans have listed.
     listed: BTreeSet<String>,
     /// The resources that only `kubectl` manages.
-    theirs: BTreeMap<String, Value>,
+    unmanaged: BTreeMap<String, Value>,
 }
 
 impl Run {
-    fn below(&mut self, bound: usize) -> usize {
+    fn random_below(&mut self, bound: usize) -> usize {
         self.random =
             self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.random >> 33) as usize % bound
     }
 
-    fn note(&mut self, impact: &Value) {
+    fn record_deletions(&mut self, impact: &Value) {
         self.listed.extend(deletions(impact).into_iter().map(str::to_owned));
     }
 
-    /// A random revision to give to the Bridge, after a look at what it deletes.
+    /// Picks a random revision for the Bridge and records what its preview deletes.
     async fn choose(&mut self) -> Value {
-        let choice = match self.below(REVISIONS.len() + 1) {
+        let choice = match self.random_below(REVISIONS.len() + 1) {
             0 => json!({ "config": "plain", "revision": 1 }),
             revision => json!({ "config": "web", "revision": revision }),
         };
         let path = format!("{}/config/preview", self.bridge.path());
-        let impact = self.operator.done("POST", &path, choice.clone()).await;
-        self.note(&impact);
+        let impact = self.operator.call_ok("POST", &path, choice.clone()).await;
+        self.record_deletions(&impact);
         choice
     }
 
     async fn operate(&mut self) {
         let (mut choice, pin) = (self.choose().await, format!("{}/config", self.bridge.path()));
-        let pick = self.below(self.assignments.len().max(1));
-        match (self.below(8), self.assignments.get(pick).cloned()) {
-            (0, _) => drop(self.operator.done("PUT", &pin, choice).await),
+        let pick = self.random_below(self.assignments.len().max(1));
+        match (self.random_below(8), self.assignments.get(pick).cloned()) {
+            (0, _) => drop(self.operator.call_ok("PUT", &pin, choice).await),
             (1, _) => drop(self.operator.call("DELETE", &pin, Value::Null).await),
             (2, Some(path)) => {
-                let impact = self.operator.done("GET", &format!("{path}/clear-preview"), Value::Null).await;
-                self.note(&impact);
-                self.operator.done("DELETE", &format!("{path}?clear=true"), Value::Null).await;
+                let impact =
+                    self.operator.call_ok("GET", &format!("{path}/clear-preview"), Value::Null).await;
+                self.record_deletions(&impact);
+                self.operator.call_ok("DELETE", &format!("{path}?clear=true"), Value::Null).await;
                 self.assignments.remove(pick);
             }
             (3..=5, Some(path)) => {
@@ -65,7 +66,7 @@ impl Run {
                 self.operator.call("POST", &format!("{path}/revision"), to).await;
             }
             (kind, _) => {
-                choice["priority"] = json!(self.below(3) + self.assignments.len());
+                choice["priority"] = json!(self.random_below(3) + self.assignments.len());
                 if kind % 2 == 0 {
                     choice["strategy"] = with_rollback(1)["strategy"].take();
                 }
@@ -75,9 +76,9 @@ impl Run {
     }
 
     fn kubectl(&mut self, step: usize) {
-        let name = ["ns/c", "ns/d", "other/e"][self.below(3)].to_owned();
-        let is_delete = self.below(4) == 0;
-        for resources in [&mut self.theirs, &mut self.bridge.cluster] {
+        let name = ["ns/c", "ns/d", "other/e"][self.random_below(3)].to_owned();
+        let is_delete = self.random_below(4) == 0;
+        for resources in [&mut self.unmanaged, &mut self.bridge.cluster] {
             match is_delete {
                 true => resources.remove(&name),
                 false => resources.insert(name.clone(), resource(MANAGED, &format!("kubectl-{step}"))),
@@ -89,31 +90,32 @@ impl Run {
 async fn run(seed: u64) -> usize {
     let dir = tempfile::tempdir().unwrap();
     let (_world, operator, bridge) = start(&dir, &REVISIONS).await;
-    operator.done("POST", "/configs", json!({ "name": "plain", "files": file(GOOD) })).await;
-    let theirs = [("ns/c".to_owned(), bridge.cluster["ns/c"].clone())].into();
+    operator.call_ok("POST", "/configs", json!({ "name": "plain", "files": file(GOOD) })).await;
+    let unmanaged = [("ns/c".to_owned(), bridge.cluster["ns/c"].clone())].into();
     let mut run =
-        Run { operator, bridge, random: seed, assignments: Vec::new(), listed: BTreeSet::new(), theirs };
+        Run { operator, bridge, random: seed, assignments: Vec::new(), listed: BTreeSet::new(), unmanaged };
     for step in 0..STEPS {
-        match run.below(6) {
+        match run.random_below(6) {
             0 => run.bridge.restart(),
             1 | 2 => run.kubectl(step),
             _ => run.operate().await,
         }
-        // Half of the steps meet an offer that is still being prepared.
-        let (path, waits) = (run.bridge.path(), run.below(2) == 0);
-        let is_over = |agent: &Value| !waits || agent["config"]["state"] != "offered";
-        until(&run.operator, &mut run.bridge, &path, is_over).await;
-        let unasked: Vec<_> = run.bridge.deleted.iter().filter(|name| !run.listed.contains(*name)).collect();
-        assert!(unasked.is_empty(), "seed {seed}, step {step}: {unasked:?} deleted");
-        let mut theirs = run.bridge.cluster.clone();
-        theirs.retain(|name, _| !REVISIONS.concat().contains(name.as_str()));
-        assert_eq!(theirs, run.theirs, "seed {seed}, step {step}");
+        // Half of the steps run while an offer is still being prepared.
+        let (path, waits) = (run.bridge.path(), run.random_below(2) == 0);
+        let is_settled = |agent: &Value| !waits || agent["config"]["state"] != "offered";
+        until(&run.operator, &mut run.bridge, &path, is_settled).await;
+        let unplanned: Vec<_> =
+            run.bridge.deleted.iter().filter(|name| !run.listed.contains(*name)).collect();
+        assert!(unplanned.is_empty(), "seed {seed}, step {step}: {unplanned:?} deleted");
+        let mut unmanaged = run.bridge.cluster.clone();
+        unmanaged.retain(|name, _| !REVISIONS.concat().contains(name.as_str()));
+        assert_eq!(unmanaged, run.unmanaged, "seed {seed}, step {step}");
     }
     run.bridge.offers
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_sequence_deletes_or_changes_a_resource_unasked() {
+async fn no_sequence_causes_unplanned_deletion_or_change() {
     let seeds = if std::env::var_os("MUSTER_TEST_FULL").is_some() { 24 } else { 4 };
     let mut offers = 0;
     for seed in (0..seeds).step_by(2) {

@@ -1,8 +1,9 @@
-//! A simulated Kubernetes OpAMP Bridge in operator mode, with its cluster. It polls over HTTP when the test says so.
+//! A simulated Kubernetes OpAMP Bridge in operator mode, with its cluster. It polls over HTTP when the test calls
+//! `poll`.
 //!
-//! Like the real one, it has a new instance_uid and no config hash after each start. Its health is fresh in every poll,
-//! but it sends its effective configuration only at start, after an offer and for ReportFullState. An offer deletes each
-//! resource that it lacks, if the Bridge found that one at start or has applied it, even when other resources fail.
+//! Like the real one, it has a new `instance_uid` and no config hash after each start. It sends its health in every
+//! poll, but its effective configuration only at start, after an offer and for ReportFullState. An offer deletes each
+//! resource that it omits, if the Bridge found that one at start or has applied it, even when other resources fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -19,7 +20,7 @@ use crate::world::{World, attribute};
 pub(super) const MANAGED: &str = "opentelemetry.io/opamp-managed";
 pub(super) const REPORTING: &str = "opentelemetry.io/opamp-reporting";
 
-/// An `OpenTelemetryCollector` with a label. Tests tell its versions apart by the image.
+/// An `OpenTelemetryCollector` with a label. Tests distinguish its versions by the image.
 pub(super) fn resource(label: &str, image: &str) -> Value {
     json!({ "kind": "OpenTelemetryCollector", "metadata": { "labels": { label: "true" } }, "spec": { "image": image } })
 }
@@ -36,7 +37,7 @@ pub(super) struct Bridge {
     pub(super) offers: usize,
     /// If set, it reports this instead of the cluster, even for ReportFullState.
     pub(super) stale: Option<BTreeMap<String, Value>>,
-    /// What makes the UIDs of its resources unique. `None`: they have none.
+    /// Prefix that makes its resources' UIDs unique. With `None`, they have no UID.
     pub(super) id: Option<&'static str>,
     /// Its attribute `k8s.cluster.name`.
     pub(super) name: Option<&'static str>,
@@ -47,8 +48,8 @@ pub(super) struct Bridge {
     sequence_num: u64,
     known: BTreeSet<String>,
     status: Option<wire::RemoteConfigStatus>,
-    owes_state: bool,
-    owes_config: bool,
+    must_report_state: bool,
+    must_report_config: bool,
 }
 
 impl Bridge {
@@ -77,8 +78,8 @@ impl Bridge {
             sequence_num: 0,
             known: BTreeSet::new(),
             status: None,
-            owes_state: true,
-            owes_config: true,
+            must_report_state: true,
+            must_report_config: true,
         };
         bridge.restart();
         bridge
@@ -87,7 +88,10 @@ impl Bridge {
     pub(super) fn restart(&mut self) {
         self.known =
             self.cluster.iter().filter(|(_, it)| is_managed(it)).map(|(name, _)| name.clone()).collect();
-        (self.starts, self.sequence_num, self.status, self.owes_state) = (self.starts + 1, 0, None, true);
+        self.starts += 1;
+        self.sequence_num = 0;
+        self.status = None;
+        self.must_report_state = true;
         self.renamed = None;
     }
 
@@ -107,7 +111,7 @@ impl Bridge {
         all.collect::<Vec<_>>().join(" ")
     }
 
-    /// Its next message.
+    /// Builds the next message.
     pub(super) fn report(&mut self) -> AgentToServer {
         let component = |name: &String| {
             let healthy = self.unready != Some(name.as_str());
@@ -116,8 +120,9 @@ impl Bridge {
         let component_health_map = self.cluster.keys().map(component).collect();
         let file = |(name, resource): (&String, &Value)| {
             let mut resource = resource.clone();
-            (resource["metadata"]["resourceVersion"], resource["status"]) =
-                (json!("1"), json!({ "version": "1" }));
+            resource["metadata"]["resourceVersion"] = json!("1");
+            resource["status"] = json!({ "version": "1" });
+
             if let Some(id) = self.id {
                 resource["metadata"]["uid"] = json!(format!("{id}/{name}"));
             }
@@ -125,8 +130,8 @@ impl Bridge {
             (name.clone(), wire::AgentConfigFile { body, content_type, ..Default::default() })
         };
         let config_map = self.stale.as_ref().unwrap_or(&self.cluster).iter().map(file).collect();
-        let is_full = std::mem::take(&mut self.owes_state);
-        let has_config = std::mem::take(&mut self.owes_config) || is_full;
+        let is_full = std::mem::take(&mut self.must_report_state);
+        let has_config = std::mem::take(&mut self.must_report_config) || is_full;
         self.sequence_num += 1;
         AgentToServer {
             instance_uid: self.instance_uid().to_bytes(),
@@ -157,11 +162,11 @@ impl Bridge {
     }
 
     pub(super) async fn poll(&mut self) {
-        let answer = self.exchange().await;
-        self.receive(answer);
+        let response = self.exchange().await;
+        self.receive(response);
     }
 
-    /// Polls without acting on the answer.
+    /// Polls without processing the response.
     pub(super) async fn exchange(&mut self) -> wire::ServerToAgent {
         let report = self.report();
         let headers = [("authorization", self.authorization.as_str())];
@@ -169,7 +174,7 @@ impl Bridge {
     }
 
     pub(super) fn receive(&mut self, message: wire::ServerToAgent) {
-        self.owes_state = message.flags & wire::ServerToAgentFlags::ReportFullState as u64 != 0;
+        self.must_report_state = message.flags & wire::ServerToAgentFlags::ReportFullState as u64 != 0;
         if let Some(new) = message.agent_identification {
             self.renamed = Some(InstanceUid::try_from_slice(&new.new_instance_uid).unwrap());
         }
@@ -194,7 +199,7 @@ impl Bridge {
             status: status.into(),
             error_message: failed.iter().map(|(name, _)| format!("cannot apply {name}. ")).collect(),
         });
-        self.owes_config = true;
+        self.must_report_config = true;
     }
 
     /// Creates or updates a resource. The API server refuses the image `typo`, and a new resource with a version.

@@ -5,18 +5,18 @@ use host_proto::desired::HttpRoute;
 use host_proto::message::IngressStatus;
 use serde_json::{Value, json};
 
-use super::{IngressHost, NAME, refused, until_shown, web};
-use crate::hosts::{Api, deployed};
+use super::{IngressHost, NAME, assert_refused, until_response_contains, web};
+use crate::hosts::{Api, deploy_ok};
 use crate::world::{PASSWORD, World};
 
-async fn set(api: &Api<'_>, place: &str, change: Value) -> Value {
-    let (status, body) = api.call("PATCH", &format!("/domain-rules/{place}"), Some(change)).await;
+async fn set(api: &Api<'_>, target: &str, change: Value) -> Value {
+    let (status, body) = api.call("PATCH", &format!("/domain-rules/{target}"), Some(change)).await;
     assert!(status.is_success(), "{body}");
     body
 }
 
-async fn route(host: &IngressHost, name: &str, wanted: impl Fn(&HttpRoute) -> bool) -> HttpRoute {
-    host.state(|it| it.ingress?.routes.into_iter().find(|it| it.domain.to_string() == name && wanted(it)))
+async fn route(host: &IngressHost, name: &str, condition: impl Fn(&HttpRoute) -> bool) -> HttpRoute {
+    host.state(|it| it.ingress?.routes.into_iter().find(|it| it.domain.to_string() == name && condition(it)))
         .await
 }
 
@@ -24,13 +24,13 @@ async fn route(host: &IngressHost, name: &str, wanted: impl Fn(&HttpRoute) -> bo
 async fn rules_outlast_deployments_and_cover_longer_paths() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let host = IngressHost::join(&world, &api, "h1").await;
     let status = IngressStatus { access_rules: true, ..IngressStatus::default() };
     host.outbox.send(ToServer::IngressStatus(status)).unwrap();
     let early = set(&api, NAME, json!({"users": [{"name": "ann", "password": "open sesame"}]})).await;
     assert!(early["warnings"][0].as_str().unwrap().contains("no domain has this name"), "{early}");
-    deployed(&api, &web(1, NAME)).await;
+    deploy_ok(&api, &web(1, NAME)).await;
     let hash = route(&host, NAME, |_| true).await.rules[0].users["ann"].clone();
     assert!(hash.expose().starts_with("pbkdf2-sha256$600000$"));
 
@@ -41,7 +41,7 @@ async fn rules_outlast_deployments_and_cover_longer_paths() {
     let files = json!({"files": [{"name": "compose.yaml", "text": next}]});
     let (_, plan) = api.call("POST", "/projects/shop/plan", Some(files)).await;
     assert!(plan.to_string().contains("other.test serves the service without the access rules"), "{plan}");
-    deployed(&api, &next).await;
+    deploy_ok(&api, &next).await;
     let rules = route(&host, "shop.test/new", |_| true).await.rules;
     let summary: Vec<_> = rules
         .iter()
@@ -57,8 +57,11 @@ async fn rules_outlast_deployments_and_cover_longer_paths() {
         ]
     );
     for path in ["/domain-rules", "/audit"] {
-        let shown = api.call("GET", path, None).await.1.to_string();
-        assert!(shown.contains("ann") && !shown.contains("sesame") && !shown.contains("pbkdf2"), "{shown}");
+        let output = api.call("GET", path, None).await.1.to_string();
+        assert!(
+            output.contains("ann") && !output.contains("sesame") && !output.contains("pbkdf2"),
+            "{output}"
+        );
     }
     assert!(api.call("DELETE", "/domain-rules/shop.test", None).await.0.is_success());
     route(&host, NAME, |it| it.rules.len() == 2 && it.rules[0].users.is_empty()).await;
@@ -69,9 +72,9 @@ async fn rules_outlast_deployments_and_cover_longer_paths() {
 async fn an_older_host_gets_no_backends_for_a_name_with_rules_and_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let host = IngressHost::join(&world, &api, "h1").await;
-    deployed(&api, &web(1, "[{name: '*.a.test', https: false}, shop.test, shop.test/api]")).await;
+    deploy_ok(&api, &web(1, "[{name: '*.a.test', https: false}, shop.test, shop.test/api]")).await;
     let closed = json!({"allow": ["192.0.2.1"]});
     set(&api, "admin.a.test", closed.clone()).await;
     set(&api, "shop.test?path=/api", closed.clone()).await;
@@ -82,9 +85,9 @@ async fn an_older_host_gets_no_backends_for_a_name_with_rules_and_is_named() {
     }
     host.outbox.send(ToServer::IngressStatus(IngressStatus::default())).unwrap();
     for path in ["/domains", "/domain-rules"] {
-        until_shown(&api, path, "the ingress on h1 is too old for access rules").await;
+        until_response_contains(&api, path, "the ingress on h1 is too old for access rules").await;
     }
-    refused(api.call("PATCH", "/domain-rules/*.a.test", Some(closed)).await, "too old");
+    assert_refused(api.call("PATCH", "/domain-rules/*.a.test", Some(closed)).await, "too old");
     world.stop().await;
 }
 
@@ -92,9 +95,9 @@ async fn an_older_host_gets_no_backends_for_a_name_with_rules_and_is_named() {
 async fn bad_rules_are_refused_and_add_no_domain() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let host = IngressHost::join(&world, &api, "h1").await;
-    deployed(&api, &web(1, NAME)).await;
+    deploy_ok(&api, &web(1, NAME)).await;
     let add = async |name, rules| {
         let domain = json!({"name": name, "project": "shop", "service": "web"});
         api.call("POST", "/domain-rules", Some(json!({"domain": domain, "rules": rules}))).await
@@ -112,9 +115,9 @@ async fn bad_rules_are_refused_and_add_no_domain() {
         (json!({"forward_auth": {"address": "http://192.0.2.1/"}}), "not an IP address"),
         (json!({"forward_auth": {"address": "a.test/x", "copy_headers": ["Host"]}}), "HTTP itself"),
     ] {
-        refused(add("www.shop.test", rules).await, reason);
+        assert_refused(add("www.shop.test", rules).await, reason);
     }
-    refused(add(NAME, json!({"redirect": "other.test"})).await, "already used");
+    assert_refused(add(NAME, json!({"redirect": "other.test"})).await, "already used");
     assert_eq!(api.call("GET", "/domain-rules", None).await.1["items"], json!([]));
     assert!(add("www.shop.test", json!({"redirect": NAME})).await.0.is_success());
     assert_eq!(
@@ -124,8 +127,8 @@ async fn bad_rules_are_refused_and_add_no_domain() {
     for (address, warning) in
         [("auth.test/check", "until a domain serves"), ("shop.test/check", "--inherit false")]
     {
-        let shown = set(&api, NAME, json!({"forward_auth": {"address": address}})).await;
-        assert!(shown["warnings"].to_string().contains(warning), "{shown}");
+        let output = set(&api, NAME, json!({"forward_auth": {"address": address}})).await;
+        assert!(output["warnings"].to_string().contains(warning), "{output}");
     }
     world.stop().await;
 }
@@ -134,9 +137,9 @@ async fn bad_rules_are_refused_and_add_no_domain() {
 async fn a_scope_reaches_only_the_rules_of_names_that_are_its_own() {
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let _host = IngressHost::join(&world, &api, "h1").await;
-    deployed(&api, &web(1, "[own.test, shared.test]")).await;
+    deploy_ok(&api, &web(1, "[own.test, shared.test]")).await;
     let files = json!({"files": [{"name": "compose.yaml", "text": web(1, "[blog.test, shared.test/blog]")}]});
     assert!(api.call("POST", "/projects/blog/deployments", Some(files)).await.0.is_success());
     let closed = json!({"allow": ["192.0.2.1"]});
@@ -170,7 +173,7 @@ async fn the_dns_providers_secret_is_sealed_and_its_orders_stay_with_the_server(
     const SECRET: &str = "c2VjcmV0LW9mLXRoZS16b25l";
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
-    let api = Api::of(&world).await;
+    let api = Api::admin(&world).await;
     let host = IngressHost::join(&world, &api, "h1").await;
     // A reserved port that refuses connections stands in for the CA and the name server.
     let closed = tokio::net::TcpSocket::new_v4().unwrap();
@@ -181,26 +184,26 @@ async fn the_dns_providers_secret_is_sealed_and_its_orders_stay_with_the_server(
             json!({"kind": kind, "zones": ["A.test."], "endpoint": endpoint, "key_name": key_name});
         api.call("PUT", "/ingress/dns-provider", Some(json!({"provider": provider, "secret": SECRET}))).await
     };
-    refused(put("hook", "/usr/local/bin/update-dns", "").await, "runs no commands");
-    refused(put("route53", "", "").await, "rfc2136, cloudflare or hook");
-    refused(put("rfc2136", &address, "hmac-md5:acme").await, "hmac-sha256");
+    assert_refused(put("hook", "/usr/local/bin/update-dns", "").await, "runs no commands");
+    assert_refused(put("route53", "", "").await, "rfc2136, cloudflare or hook");
+    assert_refused(put("rfc2136", &address, "hmac-md5:acme").await, "hmac-sha256");
     assert_eq!(put("rfc2136", &address, "acme").await.1["provider"]["zones"], json!(["a.test"]));
     let ca = json!({"acme_directory": format!("https://{address}/"), "acme_ca_pem": testkit::certificates::Authority::new("CA").pem()});
     assert!(api.call("PATCH", "/ingress", Some(ca)).await.0.is_success());
-    deployed(&api, &web(1, "['*.a.test', nota.test]")).await;
+    deploy_ok(&api, &web(1, "['*.a.test', nota.test]")).await;
     assert_eq!(host.order().await.name, "nota.test");
-    until_shown(&api, "/domains", "the request to the CA").await;
+    until_response_contains(&api, "/domains", "the request to the CA").await;
     let foreign = json!({"name": "*.b.test", "project": "shop", "service": "web"});
-    refused(api.call("POST", "/domains", Some(foreign)).await, "DNS provider for its zone");
+    assert_refused(api.call("POST", "/domains", Some(foreign)).await, "DNS provider for its zone");
     let states = host.seen.lock().unwrap().states.clone();
     assert!(states.iter().flat_map(|it| &it.ingress).flat_map(|it| &it.acme).all(|it| it.orders.len() == 1));
-    let mut shown = json!(states).to_string();
+    let mut output = json!(states).to_string();
     for path in ["/ingress/dns-provider", "/ingress", "/audit"] {
-        shown += &api.call("GET", path, None).await.1.to_string();
+        output += &api.call("GET", path, None).await.1.to_string();
     }
     world.stop().await;
     let files =
         std::fs::read_dir(dir.path()).unwrap().filter_map(|it| std::fs::read(it.unwrap().path()).ok());
-    shown += &String::from_utf8_lossy(&files.collect::<Vec<_>>().concat());
-    assert!(shown.contains("dns-provider.set") && !shown.contains(SECRET));
+    output += &String::from_utf8_lossy(&files.collect::<Vec<_>>().concat());
+    assert!(output.contains("dns-provider.set") && !output.contains(SECRET));
 }

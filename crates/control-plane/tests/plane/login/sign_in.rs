@@ -1,4 +1,4 @@
-//! Single sign-on against a scripted provider: every check of a sign-in, the end of access, and the password switch.
+//! Single sign-on against a scripted provider: every check of a sign-in, loss of access, and disabling password login.
 
 mod ci;
 mod provider;
@@ -73,14 +73,14 @@ impl Setup {
     }
 
     async fn sign_in(&self) -> Client {
-        let (callback, own) = self.begin("").await;
-        let session = cookie(&self.get(&callback, &own).await, "muster_session").unwrap();
-        self.world.stranger().with_token(session.split('=').nth(1).map(str::to_owned))
+        let (callback, sso_cookie) = self.begin("").await;
+        let session = cookie(&self.get(&callback, &sso_cookie).await, "muster_session").unwrap();
+        self.world.anonymous_client().with_token(session.split('=').nth(1).map(str::to_owned))
     }
 
     async fn api_token(&self, user: &Client) -> Client {
         let new = NewApiToken { label: "script".to_owned(), role: "viewer".to_owned(), expires_in: None };
-        self.world.stranger().with_token(Some(user.create_api_token(&new).await.unwrap().token))
+        self.world.anonymous_client().with_token(Some(user.create_api_token(&new).await.unwrap().token))
     }
 }
 
@@ -89,21 +89,21 @@ fn cookie(response: &Response, name: &str) -> Option<String> {
     lines.find(|it| it.starts_with(name)).map(|it| it.split(';').next().unwrap().to_owned())
 }
 
-async fn assert_refused(response: Response, status: u16, words: &str) {
-    assert_eq!(cookie(&response, "muster_session"), None, "{words}");
+async fn assert_refused(response: Response, status: u16, message: &str) {
+    assert_eq!(cookie(&response, "muster_session"), None, "{message}");
     let (found, page) = (response.status().as_u16(), response.text().await.unwrap());
-    assert!(found == status && page.contains(words), "expected {status} {words}, got {found} {page}");
+    assert!(found == status && page.contains(message), "expected {status} {message}, got {found} {page}");
 }
 
-fn assert_fails<T: std::fmt::Debug>(result: Result<T, ClientError>, status: u16, words: &str) {
+fn assert_fails<T: std::fmt::Debug>(result: Result<T, ClientError>, status: u16, message: &str) {
     let error = result.unwrap_err();
     assert!(
-        error.status() == Some(status) && error.to_string().contains(words),
-        "expected {words}: {error:?}"
+        error.status() == Some(status) && error.to_string().contains(message),
+        "expected {message}: {error:?}"
     );
 }
 
-async fn is_out(client: &Client) -> bool {
+async fn is_signed_out(client: &Client) -> bool {
     client.session().await.is_err_and(|error| error.status() == Some(401))
 }
 
@@ -117,7 +117,7 @@ async fn rights(client: &Client) -> Value {
 async fn a_token_that_fails_a_check_gets_a_clear_error_and_no_account() {
     let setup = Setup::start().await;
     let valid = setup.provider.script.lock().unwrap().claims.clone();
-    for (claim, value, status, words) in [
+    for (claim, value, status, message) in [
         ("iss", json!("https://other.test"), 401, "issuer is \"https://other.test\""),
         ("aud", json!(["other"]), 401, "audience is \"other\", not \"muster\""),
         ("azp", json!("other"), 401, "another client"),
@@ -130,21 +130,22 @@ async fn a_token_that_fails_a_check_gets_a_clear_error_and_no_account() {
         ("nbf", json!(now() + 600), 401, "not valid before"),
         ("groups", json!(["<b>sales"]), 403, "none of your groups (\"&lt;b>sales\")"),
     ] {
-        let (callback, own) = setup.begin("").await;
+        let (callback, sso_cookie) = setup.begin("").await;
         setup.provider.set(claim, value);
-        assert_refused(setup.get(&callback, &own).await, status, words).await;
+        assert_refused(setup.get(&callback, &sso_cookie).await, status, message).await;
         setup.provider.script.lock().unwrap().claims = valid.clone();
     }
-    let (callback, own) = setup.begin("").await;
+    let (callback, sso_cookie) = setup.begin("").await;
     setup.provider.script.lock().unwrap().forger = Some(key());
-    assert_refused(setup.get(&callback, &own).await, 401, "signature matches none").await;
+    assert_refused(setup.get(&callback, &sso_cookie).await, 401, "signature matches none").await;
 
-    let (callback, own) = setup.begin("").await;
-    assert_refused(setup.get(&format!("{callback}&iss=other"), &own).await, 401, "response's issuer").await;
+    let (callback, sso_cookie) = setup.begin("").await;
+    assert_refused(setup.get(&format!("{callback}&iss=other"), &sso_cookie).await, 401, "response's issuer")
+        .await;
 
-    let (callback, own) = setup.begin("").await;
+    let (callback, sso_cookie) = setup.begin("").await;
     setup.provider.script.lock().unwrap().is_down = true;
-    assert_refused(setup.get(&callback, &own).await, 503, "cannot reach the identity provider").await;
+    assert_refused(setup.get(&callback, &sso_cookie).await, 503, "cannot reach the identity provider").await;
     assert_refused(setup.get("/sign-in/sso/start", "").await, 503, "cannot reach the identity provider")
         .await;
     assert_eq!(setup.admin.users().await.unwrap().items.len(), 1);
@@ -152,30 +153,35 @@ async fn a_token_that_fails_a_check_gets_a_clear_error_and_no_account() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sign_in_ends_once_in_its_own_browser_even_after_a_restart() {
+async fn sign_in_completes_once_in_its_own_browser_even_after_restart() {
     let mut setup = Setup::start().await;
     let (_, foreign) = setup.begin("").await;
-    let (callback, own) = setup.begin("next=/agents").await;
+    let (callback, sso_cookie) = setup.begin("next=/agents").await;
     setup.world.stop().await;
     setup.world = World::start(setup.dir.path()).await;
     for other in ["", foreign.as_str()] {
         assert_refused(setup.get(&callback, other).await, 401, "did not start in this browser").await;
     }
-    assert_eq!(setup.get(&callback, &format!("{foreign}; {own}")).await.headers()["location"], "/agents");
-    assert_refused(setup.get(&callback, &own).await, 401, "already used").await;
+    assert_eq!(
+        setup.get(&callback, &format!("{foreign}; {sso_cookie}")).await.headers()["location"],
+        "/agents"
+    );
+    assert_refused(setup.get(&callback, &sso_cookie).await, 401, "already used").await;
     for next in ["//other.test", "/%5Cother.test", "/%09/other.test", "https://other.test"] {
-        let (callback, own) = setup.begin(&format!("next={next}")).await;
-        assert_eq!(setup.get(&callback, &own).await.headers()["location"], "/", "{next}");
+        let (callback, sso_cookie) = setup.begin(&format!("next={next}")).await;
+        assert_eq!(setup.get(&callback, &sso_cookie).await.headers()["location"], "/", "{next}");
     }
 
     let challenge = hex::encode(opamp_proto::hash::sha256(b"verifier"));
-    let (callback, own) = setup.begin(&format!("challenge={challenge}&port=9")).await;
-    let response = setup.get(&callback, &own).await;
+    let (callback, sso_cookie) = setup.begin(&format!("challenge={challenge}&port=9")).await;
+    let response = setup.get(&callback, &sso_cookie).await;
     assert_eq!(cookie(&response, "muster_session"), None);
     let code =
         response.headers()["location"].to_str().unwrap().strip_prefix("http://127.0.0.1:9/?code=").unwrap();
-    let (cli, code) =
-        (setup.world.stranger(), |verifier: &str| SsoCode { code: code.into(), verifier: verifier.into() });
+    let (cli, code) = (setup.world.anonymous_client(), |verifier: &str| SsoCode {
+        code: code.into(),
+        verifier: verifier.into(),
+    });
     assert_fails(cli.login_with_sso(&code("other")).await, 401, "another login");
     assert_eq!(cli.login_with_sso(&code("verifier")).await.unwrap().user.name, "ada");
     assert_fails(cli.login_with_sso(&code("verifier")).await, 401, "the code is wrong");
@@ -183,7 +189,7 @@ async fn a_sign_in_ends_once_in_its_own_browser_even_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_identity_is_its_subject_and_never_takes_over_a_name() {
+async fn identity_is_keyed_by_subject_and_never_takes_existing_name() {
     let setup = Setup::start().await;
     let mut names = Vec::new();
     for (subject, name) in [("1", "admin"), ("2", "admin"), ("1", "renamed")] {
@@ -202,8 +208,8 @@ async fn an_identity_is_its_subject_and_never_takes_over_a_name() {
         assert_fails(setup.admin.change_user(&names[0], &change).await, 409, "identity provider");
     }
     setup.admin.change_user(&names[0], &from_value(json!({"disabled": true})).unwrap()).await.unwrap();
-    let (callback, own) = setup.begin("").await;
-    assert_refused(setup.get(&callback, &own).await, 403, "is disabled").await;
+    let (callback, sso_cookie) = setup.begin("").await;
+    assert_refused(setup.get(&callback, &sso_cookie).await, 403, "is disabled").await;
     setup.world.stop().await;
 }
 
@@ -221,15 +227,15 @@ async fn sessions_and_api_tokens_follow_the_groups_and_the_provider() {
     setup.provider.set("groups", json!(["staff"]));
     until_async("the lesser role", async || rights(&ada).await == json!(["viewer", null])).await;
     setup.provider.set("groups", json!([]));
-    until_async("the end of the session", async || is_out(&ada).await).await;
-    assert!(is_out(&script).await);
+    until_async("the end of the session", async || is_signed_out(&ada).await).await;
+    assert!(is_signed_out(&script).await);
 
     setup.provider.set("groups", json!(["shop"]));
     let again = setup.sign_in().await;
-    assert!(is_out(&ada).await && !is_out(&script).await);
+    assert!(is_signed_out(&ada).await && !is_signed_out(&script).await);
     setup.provider.script.lock().unwrap().error = Some("invalid_grant");
-    until_async("the end of the new session", async || is_out(&again).await).await;
-    assert!(is_out(&script).await);
+    until_async("the end of the new session", async || is_signed_out(&again).await).await;
+    assert!(is_signed_out(&script).await);
     setup.world.stop().await;
 }
 
@@ -244,24 +250,25 @@ async fn an_outage_suspends_access_only_after_the_limit() {
         json!(setup.admin.sign_in_settings().await.unwrap()).to_string().contains("temporarily_unavailable")
     })
     .await;
-    assert!(!is_out(&ada).await);
+    assert!(!is_signed_out(&ada).await);
     setup.configure("1s", "2s").await;
-    until_async("the suspension", async || is_out(&ada).await).await;
-    assert!(is_out(&script).await);
+    until_async("the suspension", async || is_signed_out(&ada).await).await;
+    assert!(is_signed_out(&script).await);
     setup.provider.script.lock().unwrap().error = None;
-    until_async("the return of access", async || !is_out(&ada).await && !is_out(&script).await).await;
+    until_async("the return of access", async || !is_signed_out(&ada).await && !is_signed_out(&script).await)
+        .await;
     setup.admin.delete_sso_provider().await.unwrap();
-    assert!(is_out(&ada).await && is_out(&script).await);
+    assert!(is_signed_out(&ada).await && is_signed_out(&script).await);
     setup.world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_provider_that_cannot_work_is_refused_and_its_secret_is_never_shown() {
     let setup = Setup::start().await;
-    let shown = setup.admin.sign_in_settings().await.unwrap();
-    assert!(!json!(shown).to_string().contains("hunter2"));
-    let valid = shown.provider.unwrap();
-    for (change, words) in [
+    let settings = setup.admin.sign_in_settings().await.unwrap();
+    assert!(!json!(settings).to_string().contains("hunter2"));
+    let valid = settings.provider.unwrap();
+    for (change, message) in [
         (SsoProvider { issuer: format!("{}/", valid.issuer), ..valid.clone() }, "the provider's issuer is"),
         (SsoProvider { issuer: "ftp://127.0.0.1".into(), ..valid.clone() }, "not an https:// URL"),
         (SsoProvider { outage_limit: Some("6m".into()), ..valid.clone() }, "at least twice"),
@@ -270,13 +277,13 @@ async fn a_provider_that_cannot_work_is_refused_and_its_secret_is_never_shown() 
             "set by the server",
         ),
     ] {
-        assert_fails(setup.admin.set_sso_provider(&change).await, 422, words);
+        assert_fails(setup.admin.set_sso_provider(&change).await, 422, message);
     }
     setup.world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn password_login_goes_off_only_while_an_admin_can_sign_in_and_the_machine_brings_it_back() {
+async fn disabling_password_login_needs_sso_admin_and_local_reset_restores_it() {
     let setup = Setup::start().await;
     assert_fails(setup.admin.set_password_login(false).await, 409, "sign in with single sign-on first");
     setup.provider.set("groups", json!(["admins"]));
@@ -284,10 +291,10 @@ async fn password_login_goes_off_only_while_an_admin_can_sign_in_and_the_machine
     assert_fails(ada.delete_user("admin").await, 409, "last administrator");
     let provider = ada.set_password_login(false).await.unwrap().provider.unwrap();
 
-    assert!(is_out(&setup.admin).await);
+    assert!(is_signed_out(&setup.admin).await);
     let password = setup.world.first.admin_password.clone().unwrap();
     let login = Login { username: "admin".to_owned(), password, want_token: true };
-    assert_fails(setup.world.stranger().login(&login).await, 403, "password login is off");
+    assert_fails(setup.world.anonymous_client().login(&login).await, 403, "password login is off");
     assert_fails(ada.delete_sso_provider().await, 409, "lock every administrator out");
     assert_fails(ada.delete_sso_group("admins").await, 409, "lock every administrator out");
     assert_fails(ada.delete_user("ada").await, 409, "last administrator");

@@ -4,7 +4,7 @@ use opamp_proto::wire::{ConnectionSettingsStatus, ConnectionSettingsStatuses};
 use serde_json::json;
 
 use super::{Agent, Server};
-use crate::world::{full, uid};
+use crate::world::{full_report, uid};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rofu_2_rofu_4_rofu_5_agents_trade_a_shared_token_for_their_own_and_are_revoked_singly() {
@@ -14,7 +14,7 @@ async fn rofu_2_rofu_4_rofu_5_agents_trade_a_shared_token_for_their_own_and_are_
         let mut second = server.register(2, server.agent(2)).await;
         assert_eq!(server.agent(1).poll(&server).await.status, 401, "it has its own credential now");
         let mut socket = first.websocket(&server).await;
-        socket.ask(&first.report).await;
+        socket.round_trip(&first.report).await;
         let mut idle = first.websocket(&server).await;
 
         server.decide("revoke", 1).await;
@@ -37,9 +37,9 @@ async fn csr_20_a_certificate_works_only_for_its_instance_uid_and_with_its_key()
     let server = Server::start(json!({ "issue": "certificate" })).await;
     let agent = server.register(1, server.agent(1)).await;
     let other = server.register(2, server.agent(2)).await;
-    Agent { report: full(3), ..server.agent(3) }.ask(&server).await;
+    Agent { report: full_report(3), ..server.agent(3) }.exchange(&server).await;
     for number in [2, 3, 4] {
-        assert_eq!(Agent { report: full(number), ..agent.clone() }.poll(&server).await.status, 401);
+        assert_eq!(Agent { report: full_report(number), ..agent.clone() }.poll(&server).await.status, 401);
     }
     let mut wrong_key = Agent { key: other.key, ..agent }.connect(&server).await;
     assert!(!wrong_key.try_upgrade("/v1/opamp", &[]).await);
@@ -68,7 +68,7 @@ async fn a_ca_rotation_counts_agents_on_the_old_ca_until_they_switch() {
     }
     assert_eq!(server.admin.retire_client_ca("1", true).await.unwrap().on_old_credential, 0);
     assert_eq!((straggler.poll(&server).await.status, new.poll(&server).await.status), (401, 200));
-    server.agent(2).gets_nothing(&server).await;
+    server.agent(2).assert_no_offers(&server).await;
     server.decide("approve", 2).await;
     server.register(2, server.agent(2)).await;
 }
@@ -83,8 +83,8 @@ async fn an_agent_that_is_still_trying_a_credential_can_revert() {
     let status = ConnectionSettingsStatuses::Applying as i32;
     trying.report.connection_settings_status =
         Some(ConnectionSettingsStatus { status, ..Default::default() });
-    trying.ask(&server).await;
-    // Agents are processed in order: once a later one is registered, this one has been looked at.
+    trying.exchange(&server).await;
+    // Agents are processed in order: once a later one is registered, this one has been processed.
     server.register(2, server.agent(2)).await;
     assert_eq!(old.poll(&server).await.status, 200);
 }

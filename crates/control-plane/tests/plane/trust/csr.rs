@@ -9,7 +9,7 @@ use x509_parser::pem::parse_x509_pem;
 use super::{Agent, Server};
 use crate::world::uid;
 
-/// A request that asks for far more than it may have.
+/// Returns a CSR that requests far more privileges than an agent may have.
 fn csr(key: &KeyPair, common_name: &str, dns_name: &str) -> String {
     let mut params = CertificateParams::new([dns_name.to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, common_name);
@@ -28,7 +28,7 @@ fn attach(agent: &mut Agent, csr: String) {
 }
 
 async fn assert_refused(agent: &mut Agent, server: &Server, reason: &str) {
-    let error = agent.ask(server).await.error_response.expect(reason);
+    let error = agent.exchange(server).await.error_response.expect(reason);
     assert_eq!(error.r#type, ServerErrorResponseType::BadRequest as i32);
     assert!(error.error_message.contains(reason), "{error:?}");
 }
@@ -39,7 +39,7 @@ async fn csr_7_cert_7_an_approved_csr_yields_only_a_client_auth_leaf_for_the_sen
     let key = KeyPair::generate().unwrap();
     let mut agent = Agent { key: key.serialize_pem().into(), ..server.agent(1) };
     attach(&mut agent, csr(&key, "admin", "localhost"));
-    let announced = agent.ask(&server).await.capabilities;
+    let announced = agent.exchange(&server).await.capabilities;
     assert_ne!(announced & wire::ServerCapabilities::AcceptsConnectionSettingsRequest as u64, 0);
     let waiting = server.when(1, |one| one.csr_fingerprint.is_some()).await;
     assert_eq!(waiting.offered, None);
@@ -92,7 +92,7 @@ async fn csr_17_csr_21_csr_28_a_bad_or_rejected_csr_is_answered_with_bad_request
     }
     for (number, mut agent, state) in [(1, agent, "approved"), (2, Agent::anonymous(2), "rejected")] {
         attach(&mut agent, good.clone());
-        assert_eq!(agent.ask(&server).await.error_response, None);
+        assert_eq!(agent.exchange(&server).await.error_response, None);
         server.when(number, |one| one.csr_fingerprint.is_some()).await;
         server.decide("reject", number).await;
         assert_refused(&mut agent, &server, "rejected").await;
@@ -105,13 +105,15 @@ async fn csr_23_csr_24_csr_25_a_renamed_agent_requests_a_certificate_with_its_ol
     let server = Server::start(json!({ "issue": "certificate" })).await;
     let mut agent = server.register(1, server.agent(1)).await;
     agent.report.flags = wire::AgentToServerFlags::RequestInstanceUid as u64;
-    let new = agent.ask(&server).await.agent_identification.unwrap().new_instance_uid;
+    let new = agent.exchange(&server).await.agent_identification.unwrap().new_instance_uid;
     let name = InstanceUid::try_from_slice(&new).unwrap().to_string();
-    (agent.report.instance_uid, agent.report.flags) = (new, 0);
+    agent.report.instance_uid = new;
+    agent.report.flags = 0;
     let key = KeyPair::generate().unwrap();
     attach(&mut agent, csr(&key, &name, "a"));
-    assert_eq!(agent.ask(&server).await.error_response, None);
-    testkit::found("the CSR", async || server.admin.agent_trust(&name).await.unwrap().csr_fingerprint).await;
+    assert_eq!(agent.exchange(&server).await.error_response, None);
+    testkit::until_some("the CSR", async || server.admin.agent_trust(&name).await.unwrap().csr_fingerprint)
+        .await;
 
     let server = server.restart().await;
     server

@@ -11,7 +11,7 @@ fn day(number: i64) -> UnixMillis {
     UnixMillis(number * 86_400_000)
 }
 
-/// Issues what is due.
+/// Issues a credential if one is due.
 fn issue(record: &mut Record, now: UnixMillis) -> Option<Presented> {
     let order = record.order(&Policy::default(), true, now)?;
     record.add(Issued {

@@ -15,14 +15,14 @@ use server_base::clock;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
-use store::{AgentQuery, AgentSort, Forgotten, HealthFilter, SortKey};
+use store::{AgentQuery, AgentSort, ForgetOutcome, HealthFilter, SortKey};
 
 use crate::context::Context;
 use crate::context::instance_uid;
 
 const PARAMETERS: [&str; 10] =
     ["selector", "q", "state", "health", "config_state", "config", "replaced", "sort", "limit", "cursor"];
-/// Longer selectors and texts are refused before they are read.
+/// Maximum length of a selector or search text, checked before parsing.
 const MAX_TEXT: usize = 4096;
 
 /// Lists agents.
@@ -57,12 +57,12 @@ fn query(parameters: Parameters) -> Result<AgentQuery, ApiError> {
         text: parameters.get("q").map(str::to_owned),
         state: parameters.parse("state", "connected, silent or disconnected", |text| text.parse().ok())?,
         health: parameters.parse("health", "healthy, unhealthy or unknown", health)?,
-        config_state: parameters.parse("config_state", &config_state_words(), |text| text.parse().ok())?,
+        config_state: parameters.parse("config_state", &config_state_choices(), |text| text.parse().ok())?,
         config: parameters.get("config").map(str::to_owned),
         include_replaced: parameters
             .parse("replaced", "true or false", |text| text.parse().ok())?
             .unwrap_or(false),
-        sort: parameters.parse("sort", &sort_words(), AgentSort::parse)?.unwrap_or(defaults.sort),
+        sort: parameters.parse("sort", &sort_choices(), AgentSort::parse)?.unwrap_or(defaults.sort),
         cursor: parameters
             .parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?,
         limit: parameters.parse("limit", "a number from 1 to 500", limit)?.unwrap_or(defaults.limit),
@@ -79,13 +79,13 @@ pub(super) fn health(text: &str) -> Option<HealthFilter> {
     }
 }
 
-pub(super) fn config_state_words() -> String {
+pub(super) fn config_state_choices() -> String {
     format!("one of {}", ConfigState::ALL.map(ConfigState::as_str).join(", "))
 }
 
-pub(super) fn sort_words() -> String {
-    let words = SortKey::ALL.map(SortKey::as_str).join(", ");
-    format!("one of {words}, prefixed with - to reverse the order")
+pub(super) fn sort_choices() -> String {
+    let keys = SortKey::ALL.map(SortKey::as_str).join(", ");
+    format!("one of {keys}, prefixed with - to reverse the order")
 }
 
 fn limit(text: &str) -> Option<u32> {
@@ -150,14 +150,14 @@ pub(super) async fn forget(
     caller.require(Role::Operator)?;
     let uid = instance_uid(&uid)?;
     match context.fleet.forget(uid, caller.entry("agent.forget", format!("agent/{uid}"))).await? {
-        Forgotten::Done => {
+        ForgetOutcome::Done => {
             tracing::info!(agent = %uid, user = %caller.name(), "agent {uid} removed");
             Ok(StatusCode::NO_CONTENT)
         }
-        Forgotten::Connected => Err(ApiError::conflict(
+        ForgetOutcome::Connected => Err(ApiError::conflict(
             "the agent is connected and would enrol again; stop it first, or revoke its token",
         )),
-        Forgotten::Unknown => Err(unknown(uid)),
+        ForgetOutcome::Unknown => Err(unknown(uid)),
     }
 }
 
@@ -168,19 +168,20 @@ pub(super) async fn forget(
 pub(super) async fn forget_many(
     State(context): State<Context>,
     caller: Caller,
-    Body(which): Body<ForgetAgents>,
+    Body(request): Body<ForgetAgents>,
 ) -> Result<Json<ForgottenAgents>, ApiError> {
     caller.require(Role::Operator)?;
-    let uids = crate::targets::resolve(&context.store, &caller, which.agents, which.selector, true).await?;
-    let before = match which.disconnected_seconds.min(u32::MAX.into()) {
+    let uids =
+        crate::targets::resolve(&context.store, &caller, request.agents, request.selector, true).await?;
+    let before = match request.disconnected_seconds.min(u32::MAX.into()) {
         0 => model::UnixMillis(i64::MAX),
         seconds => clock::now().before(Duration::from_secs(seconds)),
     };
-    let entry = (!which.dry_run).then(|| caller.entry("agent.forget", "agents"));
-    let gone = context.fleet.forget_all(&uids, before, entry).await?;
+    let entry = (!request.dry_run).then(|| caller.entry("agent.forget", "agents"));
+    let removed = context.fleet.forget_all(&uids, before, entry).await?;
     let mut outcome = ForgottenAgents::default();
-    outcome.kept = (uids.len() - gone.len()) as u64;
-    outcome.forgotten = gone.iter().map(ToString::to_string).collect();
+    outcome.kept = (uids.len() - removed.len()) as u64;
+    outcome.forgotten = removed.iter().map(ToString::to_string).collect();
     Ok(Json(outcome))
 }
 

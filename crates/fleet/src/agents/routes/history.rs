@@ -1,4 +1,4 @@
-//! /api/v1/agents/{uid}/timeline and /messages: what happened to an agent, and what it says right now.
+//! /api/v1/agents/{uid}/timeline and /messages: an agent's event history and live message capture.
 
 use std::time::Duration;
 
@@ -43,9 +43,9 @@ pub(super) async fn messages(
     if context.store.agent_binding(uid).await?.is_none() {
         return Err(unknown(uid));
     }
-    let look = context.server.handler().watched.look(uid, clock::now());
+    let capture = context.server.handler().captures.poll(uid, clock::now());
     let wait = Duration::from_secs(60);
-    let look =
-        look.ok_or_else(|| ApiError::unavailable("too many agents are being watched at once", wait))?;
-    Ok(Json(crate::agents::messages(look, &context.configs.plan().secrets.scrubber)))
+    let capture =
+        capture.ok_or_else(|| ApiError::unavailable("too many agents are being watched at once", wait))?;
+    Ok(Json(crate::agents::messages(capture, &context.configs.plan().secrets.scrubber)))
 }

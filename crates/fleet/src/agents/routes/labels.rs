@@ -1,5 +1,5 @@
-//! Labels of one agent and of many. Selectors see them at once: agents whose configuration they decide are offered
-//! another one.
+//! Routes for single-agent and bulk label changes. Changes apply to selectors immediately, so affected agents are
+//! offered a new configuration.
 
 use api::labels::{LabelChange, LabelOutcome, Labels};
 use axum::Json;
@@ -17,8 +17,8 @@ use super::agents::unknown;
 use crate::context::Context;
 use crate::context::instance_uid;
 
-/// The most agents that one request names; more are meant by a selector.
-const MAX_NAMED: usize = 1000;
+/// Maximum number of agents listed in one request. Larger sets need a selector.
+const MAX_LISTED_AGENTS: usize = 1000;
 
 /// Shows the labels of an agent.
 #[utoipa::path(get, path = "/agents/{uid}/labels", operation_id = "show_labels", tag = "agents",
@@ -53,7 +53,7 @@ pub(super) async fn replace(
     let uid = instance_uid(&uid)?;
     let change = model::LabelChange::replacing(labels.clone()).map_err(|error| invalid("labels", &error))?;
     let entry = caller.entry("label.change", format!("agent/{uid}"));
-    let report = carry_out(&context, &caller, LabelTarget::One(uid, versions), change, entry).await?;
+    let report = apply_change(&context, &caller, LabelTarget::One(uid, versions), change, entry).await?;
     if report.matched == 0 {
         return Err(unknown(uid));
     }
@@ -70,7 +70,7 @@ pub(super) async fn change(
     Body(body): Body<LabelChange>,
 ) -> Result<Json<LabelOutcome>, ApiError> {
     caller.require(Role::Operator)?;
-    let told = json!({
+    let details = json!({
         "selector": &body.selector, "agents": &body.agents, "set": &body.set, "remove": &body.remove,
     });
     let LabelChange { selector, agents, set, remove } = body;
@@ -78,14 +78,14 @@ pub(super) async fn change(
     if change.is_empty() {
         return Err(ApiError::unprocessable(Some("set".to_owned()), "specify labels to set or remove"));
     }
-    let entry = caller.entry("label.change", "agents").with(None, Some(told));
-    let report = carry_out(&context, &caller, target(selector, agents)?, change, entry).await?;
+    let entry = caller.entry("label.change", "agents").with(None, Some(details));
+    let report = apply_change(&context, &caller, target(selector, agents)?, change, entry).await?;
     let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
-    let LabelReport { matched, changed, full } = report;
+    let LabelReport { matched, changed, over_limit: full } = report;
     Ok(Json(LabelOutcome { matched: count(matched), changed: count(changed.len()), full: count(full.len()) }))
 }
 
-async fn carry_out(
+async fn apply_change(
     context: &Context,
     caller: &Caller,
     target: LabelTarget,
@@ -93,7 +93,7 @@ async fn carry_out(
     entry: AuditEntry,
 ) -> Result<LabelReport, ApiError> {
     let target = match caller.scope() {
-        Some(scope) => within(context, scope, target, &change).await?,
+        Some(scope) => restrict_to_scope(context, scope, target, &change).await?,
         None => target,
     };
     let report = context.configs.label(&context.server, target, change, entry).await?;
@@ -101,8 +101,8 @@ async fn carry_out(
     Ok(report)
 }
 
-/// The agents of a target that are in a scope, if the scope may make this change to all of them.
-async fn within(
+/// Restricts a target to the agents in `scope`. Fails unless the scope permits the change for all of them.
+async fn restrict_to_scope(
     context: &Context,
     scope: &Scope,
     target: LabelTarget,
@@ -115,7 +115,7 @@ async fn within(
         LabelTarget::Agents(uids) => uids.clone(),
         LabelTarget::One(uid, _) => vec![*uid],
     };
-    let (fences, mut own) = (context.configs.fences(scope).await?, Vec::new());
+    let (fences, mut own) = (context.configs.label_constraints(scope).await?, Vec::new());
     for (uid, before) in context.store.labels_of(uids).await? {
         if scope.allows_agent(&before) {
             fences.check(&before, change.apply(&before).as_ref().unwrap_or(&before))?;
@@ -130,23 +130,26 @@ async fn within(
 }
 
 fn target(selector: Option<String>, agents: Option<Vec<String>>) -> Result<LabelTarget, ApiError> {
-    let wrong = |field: &str, detail: String| ApiError::unprocessable(Some(field.to_owned()), detail);
+    let field_error = |field: &str, detail: String| ApiError::unprocessable(Some(field.to_owned()), detail);
     match (selector, agents) {
         (Some(text), None) => {
-            let selector = Selector::parse(&text).map_err(|error| wrong("selector", error.to_string()))?;
+            let selector =
+                Selector::parse(&text).map_err(|error| field_error("selector", error.to_string()))?;
             Ok(LabelTarget::Selector(selector))
         }
-        (None, Some(uids)) if uids.len() <= MAX_NAMED => {
+        (None, Some(uids)) if uids.len() <= MAX_LISTED_AGENTS => {
             let uids = uids.iter().map(|uid| uid.parse());
             let uids: Result<_, opamp_proto::uid::InvalidUid> = uids.collect();
-            uids.map(LabelTarget::Agents).map_err(|error| wrong("agents", error.to_string()))
+            uids.map(LabelTarget::Agents).map_err(|error| field_error("agents", error.to_string()))
         }
-        (None, Some(_)) => {
-            Err(wrong("agents", format!("specify at most {MAX_NAMED} agents, or use a selector")))
-        }
-        (Some(_), Some(_)) | (None, None) => {
-            Err(wrong("selector", "specify either a selector (which may be empty) or agents".to_owned()))
-        }
+        (None, Some(_)) => Err(field_error(
+            "agents",
+            format!("specify at most {MAX_LISTED_AGENTS} agents, or use a selector"),
+        )),
+        (Some(_), Some(_)) | (None, None) => Err(field_error(
+            "selector",
+            "specify either a selector (which may be empty) or agents".to_owned(),
+        )),
     }
 }
 

@@ -1,4 +1,4 @@
-//! /api/v1/overview: the server and its fleet in a few figures.
+//! /api/v1/overview: summary statistics for the server and its fleet.
 
 use api::assignments::Assignment;
 use api::overview::{AgentCounts, ConfigCounts, Failure, Overview, VersionCount};
@@ -6,42 +6,42 @@ use axum::Json;
 use axum::extract::State;
 use model::{AssignmentState, ConfigState};
 use server_base::http::caller::Caller;
-use server_base::http::context::About;
+use server_base::http::context::ServerMetadata;
 use server_base::http::problem::ApiError;
-use store::agents::query::Figures;
+use store::agents::query::FleetStats;
 
 use crate::configs::FailureGroup;
 use crate::configs::routes::config_json;
 use crate::context::Context;
 
-/// The most versions and failures that are listed.
-const LISTED: u32 = 20;
+/// Maximum number of versions and failures listed.
+const MAX_LISTED: u32 = 20;
 
 /// Shows a summary of the server and its fleet.
 #[utoipa::path(get, path = "/overview", operation_id = "show_overview", tag = "server",
     responses((status = OK, description = "The summary counts.", body = Overview)))]
 pub(super) async fn show(State(context): State<Context>, caller: Caller) -> Result<Json<Overview>, ApiError> {
-    let About {
+    let ServerMetadata {
         version,
         restored_at,
         ca_fingerprint,
         opamp_endpoint,
         public_url,
         secure: _,
-        authority_pem: _,
-    } = context.about.clone();
-    let ((figures, failures), rollouts) =
-        tokio::try_join!(figures(&context, &caller), rollouts(&context, &caller))?;
-    let store::AgentCounts { connected, silent, disconnected, unhealthy, total, .. } = figures.agents;
-    let of = |state| figures.configs.get(&state).copied().unwrap_or(0);
+        ca_pem: _,
+    } = context.info.clone();
+    let ((stats, failures), rollouts) =
+        tokio::try_join!(load_stats(&context, &caller), rollouts(&context, &caller))?;
+    let store::AgentCounts { connected, silent, disconnected, unhealthy, total, .. } = stats.agents;
+    let count_of = |state| stats.configs.get(&state).copied().unwrap_or(0);
     let config = ConfigCounts {
-        in_sync: of(ConfigState::InSync),
-        offered: of(ConfigState::Offered),
-        applying: of(ConfigState::Applying),
-        failed: of(ConfigState::Failed),
-        drifted: of(ConfigState::Drifted),
-        not_configurable: of(ConfigState::NotConfigurable),
-        unmanaged: of(ConfigState::Unmanaged),
+        in_sync: count_of(ConfigState::InSync),
+        offered: count_of(ConfigState::Offered),
+        applying: count_of(ConfigState::Applying),
+        failed: count_of(ConfigState::Failed),
+        drifted: count_of(ConfigState::Drifted),
+        not_configurable: count_of(ConfigState::NotConfigurable),
+        unmanaged: count_of(ConfigState::Unmanaged),
     };
     Ok(Json(Overview {
         version,
@@ -53,50 +53,53 @@ pub(super) async fn show(State(context): State<Context>, caller: Caller) -> Resu
         restored_at,
         config,
         rollouts,
-        versions: figures.versions.into_iter().take(LISTED as usize).map(version_count).collect(),
+        versions: stats.versions.into_iter().take(MAX_LISTED as usize).map(version_count).collect(),
         failures: failures.into_iter().map(failure).collect(),
     }))
 }
 
-/// The figures and failures of the agents that a caller sees.
-async fn figures(context: &Context, caller: &Caller) -> Result<(Figures, Vec<FailureGroup>), ApiError> {
+/// Returns statistics and failures for the agents visible to the caller.
+async fn load_stats(context: &Context, caller: &Caller) -> Result<(FleetStats, Vec<FailureGroup>), ApiError> {
     let store = &context.store;
     let Some(scope) = caller.scope() else {
-        // Each goes through all agents, and the store reads on several threads.
+        // Each query scans all agents. The store runs reads on several threads.
         let (agents, configs, versions) =
-            tokio::try_join!(store.agent_counts(), store.config_counts(), store.version_counts(LISTED))?;
+            tokio::try_join!(store.agent_counts(), store.config_counts(), store.version_counts(MAX_LISTED))?;
         return Ok((
-            Figures { agents, configs, versions, ..Figures::default() },
+            FleetStats { agents, configs, versions, ..FleetStats::default() },
             context.configs.failure_groups(),
         ));
     };
-    let (figures, plan) = (store.scope_figures(scope.clone()).await?, context.configs.plan());
+    let (stats, plan) = (store.scope_stats(scope.clone()).await?, context.configs.plan());
     let mut failures = Vec::new();
-    for (reason, &(agents, example)) in &figures.failures {
+    for (reason, &(agents, example)) in &stats.failures {
         failures.push(FailureGroup { reason: reason.clone(), agents, example });
     }
     failures.sort_by_key(|group| std::cmp::Reverse(group.agents));
-    failures.truncate(LISTED as usize);
+    failures.truncate(MAX_LISTED as usize);
     failures.iter_mut().for_each(|group| group.reason = plan.secrets.mask(&group.reason));
-    Ok((figures, failures))
+    Ok((stats, failures))
 }
 
-/// The assignments that are on their way.
+/// Returns the assignments with a rollout in progress.
 async fn rollouts(context: &Context, caller: &Caller) -> Result<Vec<Assignment>, ApiError> {
     let (plan, is_visible) = (context.configs.plan(), context.configs.visible(caller).await?);
     let is_open = |state| {
         !matches!(state, AssignmentState::Done | AssignmentState::Aborted | AssignmentState::RolledBack)
     };
-    let open: Vec<_> =
-        plan.assignments().iter().filter(|one| is_open(one.state) && is_visible(one.id)).collect();
+    let open: Vec<_> = plan
+        .assignments()
+        .iter()
+        .filter(|assignment| is_open(assignment.state) && is_visible(assignment.id))
+        .collect();
     if open.is_empty() {
         return Ok(Vec::new());
     }
-    let figures = config_json::Figures::of(context, &plan, open.iter().copied()).await?;
-    let json = |one: &model::Assignment| {
+    let stats = config_json::AssignmentStats::load(context, &plan, open.iter().copied()).await?;
+    let json = |assignment: &model::Assignment| {
         // These are open rollouts, so the batch size is the one in effect.
-        let mut json = config_json::assignment(&figures, one).assignment;
-        json.batch_percent = one.rollout_percent.into();
+        let mut json = config_json::assignment(&stats, assignment).assignment;
+        json.batch_percent = assignment.rollout_percent.into();
         json
     };
     Ok(open.into_iter().map(json).collect())
@@ -119,7 +122,7 @@ pub(super) async fn ca(
     State(context): State<Context>,
     _: Caller,
 ) -> Result<impl axum::response::IntoResponse, ApiError> {
-    let pem = context.about.authority_pem.clone().filter(|_| context.about.ca_fingerprint.is_some());
+    let pem = context.info.ca_pem.clone().filter(|_| context.info.ca_fingerprint.is_some());
     let pem = pem.ok_or_else(|| ApiError::not_found("this server does not use its built-in CA"))?;
     Ok((
         [

@@ -1,25 +1,24 @@
-//! Saved views: queries of the list of agents under a name, the same for everybody. A caller that has a
-//! scope has only those that it saved.
+//! Saved views: named agent list queries, shared by all users. A scoped caller sees only the views that it created.
 
 use api::views::{NewView, View, ViewList, ViewQuery};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use model::name::seen;
+use model::name::check_visible;
 use model::{ConfigState, Role, Selector};
 use server_base::clock;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathPart, label};
-use store::{AgentSort, ViewAdded, ViewRow};
+use store::{AgentSort, CreateViewOutcome, ViewRow};
 
-use super::agents::{config_state_words, health, sort_words};
+use super::agents::{config_state_choices, health, sort_choices};
 use crate::context::Context;
 
-/// The most columns; the console has half as many.
+/// Maximum number of columns, twice what the console offers.
 const MAX_COLUMNS: usize = 32;
-/// Longest query, in bytes of JSON: a selector has up to 4096.
+/// Maximum query size in bytes of JSON. A selector can take up to 4096.
 const MAX_QUERY: usize = 8192;
 
 /// Lists saved views.
@@ -46,14 +45,14 @@ pub(super) async fn create(
 ) -> Result<(StatusCode, Json<View>), ApiError> {
     caller.require(Role::Operator)?;
     let name = label("name", &name)?;
-    let query = checked(&query)?;
+    let query = validate_query(&query)?;
     let new = store::NewView { name, query, created_by: caller.name(), created_at: clock::now() };
     match context.store.create_view(new, caller.entry("view.create", "view")).await? {
-        ViewAdded::View(row) => Ok((StatusCode::CREATED, Json(view(row)))),
-        ViewAdded::NameTaken => {
+        CreateViewOutcome::View(row) => Ok((StatusCode::CREATED, Json(view(row)))),
+        CreateViewOutcome::NameTaken => {
             Err(ApiError::conflict("a view with this name already exists; remove it first"))
         }
-        ViewAdded::Full => Err(ApiError::conflict("too many saved views; remove some first")),
+        CreateViewOutcome::Full => Err(ApiError::conflict("too many saved views; remove some first")),
     }
 }
 
@@ -75,43 +74,49 @@ pub(super) async fn remove(
     Err(ApiError::not_found(format!("there is no view {number}")))
 }
 
-/// The query as it is stored: whatever the list of agents would refuse is refused here, and what cannot be seen.
-fn checked(query: &ViewQuery) -> Result<String, ApiError> {
-    let ViewQuery { selector, q, state, health: health_word, config_state, config, sort, columns } = query;
-    let wrong = |field: &str, detail: String| {
+/// Validates and serialises a query. Rejects invisible characters and anything that the agent list would reject.
+fn validate_query(query: &ViewQuery) -> Result<String, ApiError> {
+    let ViewQuery { selector, q, state, health: health_filter, config_state, config, sort, columns } = query;
+    let field_error = |field: &str, detail: String| {
         ApiError::unprocessable(Some(format!("query.{field}")), format!("{field} {detail}"))
     };
     let texts = [
         ("selector", selector),
         ("q", q),
         ("state", state),
-        ("health", health_word),
+        ("health", health_filter),
         ("config_state", config_state),
         ("config", config),
         ("sort", sort),
     ];
     for (field, text) in texts.iter().filter_map(|(field, text)| Some((field, text.as_ref()?))) {
-        seen(text).map_err(|error| wrong(field, error.to_string()))?;
+        check_visible(text).map_err(|error| field_error(field, error.to_string()))?;
     }
     if let Some(selector) = selector {
         let field = Some("query.selector".to_owned());
         Selector::parse(selector).map_err(|error| ApiError::unprocessable(field, error.to_string()))?;
     }
-    let must = |field: &str, text: &Option<String>, good: fn(&str) -> bool, words: &str| match text {
-        Some(text) if !good(text) => Err(wrong(field, format!("must be {words}"))),
+    let require = |field: &str, text: &Option<String>, is_valid: fn(&str) -> bool, expected: &str| match text
+    {
+        Some(text) if !is_valid(text) => Err(field_error(field, format!("must be {expected}"))),
         _ => Ok(()),
     };
     let is_state = |text: &str| text.parse::<model::ConnectionState>().is_ok();
-    must("state", state, is_state, "connected, silent or disconnected")?;
-    must("health", health_word, |text| health(text).is_some(), "healthy, unhealthy or unknown")?;
-    must("config_state", config_state, |text| text.parse::<ConfigState>().is_ok(), &config_state_words())?;
-    must("sort", sort, |text| AgentSort::parse(text).is_some(), &sort_words())?;
+    require("state", state, is_state, "connected, silent or disconnected")?;
+    require("health", health_filter, |text| health(text).is_some(), "healthy, unhealthy or unknown")?;
+    require(
+        "config_state",
+        config_state,
+        |text| text.parse::<ConfigState>().is_ok(),
+        &config_state_choices(),
+    )?;
+    require("sort", sort, |text| AgentSort::parse(text).is_some(), &sort_choices())?;
     let is_column =
         |name: &String| (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
     if columns.len() > MAX_COLUMNS || !columns.iter().all(is_column) {
         let detail =
             format!("must have at most {MAX_COLUMNS} entries of 1 to 64 visible ASCII characters each");
-        return Err(wrong("columns", detail));
+        return Err(field_error("columns", detail));
     }
     let text = serde_json::to_string(query).map_err(|error| ApiError::internal(&error))?;
     if text.len() > MAX_QUERY {
@@ -121,7 +126,7 @@ fn checked(query: &ViewQuery) -> Result<String, ApiError> {
     Ok(text)
 }
 
-/// A query that a newer version wrote may have parts that this one does not know; the view then shows all agents.
+/// A query written by a newer version may have unknown fields. The view then shows all agents.
 fn view(row: ViewRow) -> View {
     let ViewRow { id, view: store::NewView { name, query, created_by, created_at } } = row;
     View {

@@ -12,7 +12,7 @@ use opamp_proto::server::ConnectionOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, ConnectionSettingsStatuses as Statuses, Message};
 
 use super::{Common, Offers, Outcome};
-use crate::configs::placed::fit_for_people;
+use crate::configs::placed::sanitize_text;
 use crate::configs::profile::{DEFAULT_HEARTBEAT, Profile};
 use crate::configs::{Plan, own_metrics};
 use crate::opamp::{LiveAgent, OfferedCredential};
@@ -20,7 +20,7 @@ use crate::opamp::{LiveAgent, OfferedCredential};
 /// The slots, in the order of their hash segments.
 const SLOTS: [Slot; 3] = [Slot::Opamp, Slot::Telemetry, Slot::Other];
 
-/// The hash of an offer. A segment is 0 for nothing, and inverted for something that was left out on purpose.
+/// The hash of an offer. A segment is 0 if empty, and inverted if it was deliberately omitted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Hash {
     slots: [u64; 3],
@@ -43,7 +43,7 @@ impl Status {
         let outcome = match status.status() {
             Statuses::Applied => Outcome::Applied,
             Statuses::Failed => {
-                Outcome::Failed(fit_for_people(&plan.secrets.scrubber.text(&status.error_message)))
+                Outcome::Failed(sanitize_text(&plan.secrets.scrubber.text(&status.error_message)))
             }
             Statuses::Applying | Statuses::Unset => Outcome::Applying(String::new()),
         };
@@ -68,7 +68,7 @@ impl Status {
             .and_then(|goal| plan.revision(goal)?.profile())
             .is_some_and(|goal| goal.segment(capabilities) == 0)
         {
-            return Outcome::Incapable(slot.refusal().into());
+            return Outcome::Incapable(slot.unsupported_message().into());
         }
         match plan.profile(desired).map(|profile| profile.segment(capabilities)) {
             None | Some(0) => Outcome::Unreleased,

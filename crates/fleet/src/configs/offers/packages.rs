@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::assignment::slot::PACKAGE_PREFIX;
-use model::assignment::{Desired, Given};
+use model::assignment::{Desired, SlotContent};
 use model::{AssignmentId, Attributes, RevisionId, Slot};
 use opamp_proto::AgentCapabilities;
 use opamp_proto::server::PackagesOffer;
@@ -13,12 +13,12 @@ use opamp_server::Transport;
 use super::{Common, Offers, Outcome};
 use crate::configs::Plan;
 use crate::configs::catalogue::platform;
-use crate::configs::placed::fit_for_people;
+use crate::configs::placed::sanitize_text;
 use crate::opamp::LiveAgent;
 
-/// The most package statuses that are kept per agent.
+/// Maximum number of package statuses stored per agent.
 const MAX_STATUSES: usize = 1024;
-/// Longer than any name or version of ours.
+/// Longer than any package name or version that the server accepts.
 const MAX_NAME: usize = 128;
 
 type Hash = Option<[u8; 32]>;
@@ -29,7 +29,7 @@ pub(super) struct Statuses {
     platform: Box<str>,
     /// `None` before the first report of this session.
     packages: Option<Box<[Reported]>>,
-    /// The error with which it refused the current offer as a whole.
+    /// The error with which the agent rejected the whole current offer.
     refusal: Option<Box<str>>,
 }
 
@@ -37,9 +37,9 @@ pub(super) struct Statuses {
 struct Reported {
     name: Box<str>,
     version: Box<str>,
-    has: Hash,
+    installed: Hash,
     offered: Hash,
-    /// What became of `offered`.
+    /// The installation status of `offered`.
     outcome: Outcome,
 }
 
@@ -53,11 +53,11 @@ impl Statuses {
 
     pub(super) fn update(&mut self, encoded: &[u8], agent: &LiveAgent, plan: &Plan) {
         let statuses = wire::PackageStatuses::decode(encoded).unwrap_or_default();
-        let clean = |text: &str| fit_for_people(&plan.secrets.scrubber.text(text));
+        let clean = |text: &str| sanitize_text(&plan.secrets.scrubber.text(text));
         let packages = statuses.packages.iter().take(MAX_STATUSES).map(|(name, package)| Reported {
             name: name.chars().take(MAX_NAME).collect(),
             version: package.agent_has_version.chars().take(MAX_NAME).collect(),
-            has: package.agent_has_hash[..].try_into().ok(),
+            installed: package.agent_has_hash[..].try_into().ok(),
             offered: package.server_offered_hash[..].try_into().ok(),
             outcome: match (package.status(), &package.download_details) {
                 (Status::Installed, _) if package.agent_has_hash.is_empty() => Outcome::Applied,
@@ -71,7 +71,7 @@ impl Statuses {
             },
         });
         let is_first = self.packages.replace(packages.collect()).is_none();
-        let (is_current, is_unasked) = agent.read(|session| match session.offered_packages() {
+        let (is_current, was_never_sent) = agent.read(|session| match session.offered_packages() {
             Some((offer, state)) => (
                 *offer.hash() == statuses.server_provided_all_packages_hash,
                 state == opamp_proto::server::OfferState::Settled { times: 0 },
@@ -82,7 +82,7 @@ impl Statuses {
         self.refusal = (refused && is_current).then(|| clean(&statuses.error_message).into());
         // An agent that restarted during an installation has acknowledged the offer, but may no longer have it.
         if is_first
-            && is_unasked
+            && was_never_sent
             && (refused || self.iter().any(|one| matches!(one.outcome, Outcome::Applying(_))))
         {
             agent.retry_packages();
@@ -97,7 +97,7 @@ impl Statuses {
     /// first, so a version that was deleted from the server needs no file.
     fn installed(&self, plan: &Plan, endpoint: &str) -> BTreeMap<String, wire::PackageAvailable> {
         let entry = |one: &Reported| {
-            let hash = one.has?;
+            let hash = one.installed?;
             let known = plan.catalogue.by_hash(&hash).map(|build| build.available(endpoint, false));
             let deleted = one.offered.map(|_| wire::PackageAvailable {
                 version: one.version.to_string(),
@@ -119,12 +119,12 @@ impl Statuses {
     ) -> Outcome {
         if let Desired::Clear(id) = desired {
             let remains =
-                self.iter().any(|one| one.has.is_some() && Some(&*one.name) == package_name(plan, id));
+                self.iter().any(|one| one.installed.is_some() && Some(&*one.name) == package_name(plan, id));
             return if remains { Outcome::Offered } else { Outcome::Applied };
         }
         let build = |revision: Option<RevisionId>| plan.catalogue.build(revision?, &self.platform);
         if build(goal).is_none() {
-            return Outcome::Incapable(fit_for_people(&format!("no build for {}", self.platform)));
+            return Outcome::Incapable(sanitize_text(&format!("no build for {}", self.platform)));
         }
         let Some(hash) = build(desired.revision()).map(|build| Some(build.hash)) else {
             return Outcome::Unreleased;
@@ -133,7 +133,7 @@ impl Statuses {
             return Outcome::Unreported;
         }
         // After a rollback, opamp-go keeps reporting the failure of the newer version beside the hash that it has.
-        if self.iter().any(|one| one.has == hash) {
+        if self.iter().any(|one| one.installed == hash) {
             return Outcome::Applied;
         }
         match (self.iter().find(|one| one.offered == hash), &self.refusal) {
@@ -144,12 +144,12 @@ impl Statuses {
     }
 
     /// The version of an assignment's package that the agent has installed.
-    pub(super) fn has(&self, plan: &Plan, id: AssignmentId) -> Given {
+    pub(super) fn installed_version(&self, plan: &Plan, id: AssignmentId) -> SlotContent {
         let status = self.iter().find(|one| Some(&*one.name) == package_name(plan, id));
-        match status.filter(|one| one.has.is_some() || !one.version.is_empty()) {
+        match status.filter(|one| one.installed.is_some() || !one.version.is_empty()) {
             Some(one) => {
-                let build = one.has.and_then(|hash| plan.catalogue.by_hash(&hash));
-                build.map_or(Given::Unknown, |build| Given::Revision(build.row.revision))
+                let build = one.installed.and_then(|hash| plan.catalogue.by_hash(&hash));
+                build.map_or(SlotContent::Unknown, |build| SlotContent::Revision(build.row.revision))
             }
             // An agent need not report the executable that it was installed with.
             None if plan
@@ -158,19 +158,20 @@ impl Statuses {
                 .and_then(|goal| plan.catalogue.build(goal, &self.platform))
                 .is_some_and(|build| build.row.file.addon) =>
             {
-                Given::Empty
+                SlotContent::Empty
             }
-            None => Given::Unknown,
+            None => SlotContent::Unknown,
         }
     }
 
-    /// Forgets a failure to install this version; whether there was one.
+    /// Clears a failure to install this version. Returns whether there was one.
     pub(super) fn forget_failure(&mut self, plan: &Plan, revision: RevisionId) -> bool {
         let Some(build) = plan.catalogue.build(revision, &self.platform) else { return false };
         let mut failed = self.refusal.take().is_some();
         for one in self.packages.iter_mut().flatten() {
             if one.offered == Some(build.hash) && matches!(one.outcome, Outcome::Failed(_)) {
-                (one.outcome, failed) = (Outcome::Offered, true);
+                one.outcome = Outcome::Offered;
+                failed = true;
             }
         }
         failed

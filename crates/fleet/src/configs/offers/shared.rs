@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, Weak};
 
-/// How many distinct offers are remembered.
+/// Maximum number of distinct offers cached.
 const CAPACITY: usize = 64;
 
 /// The most recently used offers.
@@ -17,7 +17,7 @@ impl<T> Default for Shared<T> {
 }
 
 impl<T: PartialEq> Shared<T> {
-    /// An equal offer that another agent holds, or else this one.
+    /// Returns an equal offer that another agent already holds, or else this one.
     pub(super) fn intern(&self, offer: Arc<T>) -> Arc<T> {
         let mut recent = server_base::lock(&self.0);
         let at = recent.iter().position(|known| known.upgrade().is_some_and(|known| known == offer));

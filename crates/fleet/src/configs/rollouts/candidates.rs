@@ -1,8 +1,8 @@
-//! Whom a rollout could release next, and when a clearing is through.
+//! Selects the agents that a rollout can release next, and detects when clearing is complete.
 
 use std::time::Duration;
 
-use model::assignment::{Desired, Standing};
+use model::assignment::{ApplyStatus, Desired};
 use model::{Assignment, AssignmentId, ConfigState, RevisionId};
 use opamp_proto::InstanceUid;
 use server_base::clock;
@@ -14,7 +14,7 @@ use super::Rollouts;
 
 /// How long after a server start a rollout waits for agents to reconnect and fill its next batch.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
-/// The same for a rollout that soaks, and for a rollback.
+/// The reconnect grace period for a rollout that soaks, and for a rollback.
 pub(super) const STAGED_RECONNECT_GRACE: Duration = Duration::from_secs(60);
 
 impl Rollouts {
@@ -47,28 +47,33 @@ impl Rollouts {
         target: RevisionId,
     ) -> Vec<(InstanceUid, bool)> {
         let (server, configs, assignment) = (self.server.clone(), self.configs.clone(), assignment.clone());
-        let look = move || {
+        let scan = move || {
             let (id, mut found) = (assignment.id, Vec::new());
             configs.observe_all(&server, &assignment, |uid, agent| {
-                found.extend(is_candidate(agent, id, target).map(|is_well| (spread(uid, id), uid, is_well)));
+                found.extend(
+                    candidate_health(agent, id, target)
+                        .map(|is_healthy| (shuffle_key(uid, id), uid, is_healthy)),
+                );
             });
             found.sort_unstable();
             found.dedup_by_key(|(_, uid, _)| *uid);
-            found.into_iter().map(|(_, uid, is_well)| (uid, is_well)).collect()
+            found.into_iter().map(|(_, uid, is_healthy)| (uid, is_healthy)).collect()
         };
-        tokio::task::spawn_blocking(look).await.unwrap_or_default()
+        tokio::task::spawn_blocking(scan).await.unwrap_or_default()
     }
 
-    /// Ends the clearing of an assignment once everybody who had something from it gave it back.
+    /// Deletes a clearing assignment once every agent that had its configuration has responded.
     pub(super) async fn clear(&self, assignment: &Assignment) -> Result<(), StoreError> {
         let (id, mut open) = (assignment.id, false);
         self.configs.observe_all(&self.server, assignment, |_, agent| {
-            let answered =
-                matches!(agent.standing(), Some(Standing::Applied | Standing::Failed | Standing::Unanswered));
+            let answered = matches!(
+                agent.standing(),
+                Some(ApplyStatus::Applied | ApplyStatus::Failed | ApplyStatus::Unanswered)
+            );
             open |= !answered && agent.tracked.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));
         });
-        let away = self.store.assignment_counts().await?;
-        // Who never had anything from it has nothing to give back.
+        let counts = self.store.assignment_counts().await?;
+        // Agents that never received anything from it have nothing to clear.
         let has_nothing = |state| matches!(state, ConfigState::Unmanaged | ConfigState::NotConfigurable);
         let is_open = |count: &store::AssignmentCount| {
             count.assignment == id
@@ -76,7 +81,7 @@ impl Rollouts {
                 && !has_nothing(count.state)
                 && (count.revision.is_some() || count.state != ConfigState::InSync)
         };
-        if open || away.iter().any(is_open) {
+        if open || counts.iter().any(is_open) {
             return Ok(());
         }
         let configs = &self.configs;
@@ -85,7 +90,7 @@ impl Rollouts {
         self.store.delete_assignment(id, entry).await?;
         let mut next = Plan::clone(&configs.plan());
         next.remove(id);
-        next.learn(&self.store).await?;
+        next.load_revisions(&self.store).await?;
         configs.set_plan(next);
         self.hub.assignments_changed([id]);
         Configs::decide_all(&self.server).await;
@@ -93,18 +98,18 @@ impl Rollouts {
     }
 }
 
-/// Whether a rollout could release an agent: it is this assignment's, takes configurations, is heard, and is to run
-/// something else so far. The value: whether it is well.
-fn is_candidate(agent: &Observed, id: AssignmentId, target: RevisionId) -> Option<bool> {
+/// Returns whether a candidate is healthy, or `None` if the agent is not a candidate. A candidate belongs to this
+/// assignment, accepts configurations, is not silent and does not have the target yet.
+fn candidate_health(agent: &Observed, id: AssignmentId, target: RevisionId) -> Option<bool> {
     let tracked = agent.tracked.as_ref()?;
     let desired = tracked.desired;
-    let is_its = desired.assignment() == Some(id) && desired.revision() != Some(target);
-    let takes = tracked.is_capable();
-    (is_its && takes && !agent.silent).then_some(agent.healthy != Some(false))
+    let is_pending = desired.assignment() == Some(id) && desired.revision() != Some(target);
+    let is_capable = tracked.is_capable();
+    (is_pending && is_capable && !agent.silent).then_some(agent.healthy != Some(false))
 }
 
-/// A number that has nothing to do with where and when an agent was made.
-fn spread(uid: InstanceUid, id: AssignmentId) -> u64 {
+/// Returns a sort key that is independent of where and when the agent was created.
+fn shuffle_key(uid: InstanceUid, id: AssignmentId) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325u64 ^ id.0.cast_unsigned();
     for byte in uid.as_bytes() {
         hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);

@@ -1,30 +1,30 @@
-//! Looks for drift: compares what agents report to run with what they were given.
+//! Drift detection: compares agents' effective configurations with their offers.
 
 use opamp_proto::Part;
 
 use super::Rollouts;
 use crate::opamp::scrub;
 
-/// Effective configurations that are compared in one turn: each takes a fraction of a millisecond, and nobody waits.
-const COMPARED: usize = 100;
+/// Maximum drift checks per iteration. Each takes a fraction of a millisecond, and none is urgent.
+const MAX_DRIFT_CHECKS: usize = 100;
 
 impl Rollouts {
-    /// Looks for drift where an agent reported what it runs. What it reported may not be stored yet: then it waits.
-    pub(super) async fn compare_some(&mut self) {
+    /// Checks queued agents for drift. An agent whose report is not stored yet is requeued.
+    pub(super) async fn check_drift(&mut self) {
         let plan = self.configs.plan();
-        for _ in 0..self.comparing.len().min(COMPARED) {
-            let Some(uid) = self.comparing.pop_front() else { return };
+        for _ in 0..self.drift_queue.len().min(MAX_DRIFT_CHECKS) {
+            let Some(uid) = self.drift_queue.pop_front() else { return };
             let Some(agent) = self.server.agents().get(uid) else { continue };
-            let Some((fingerprint, files)) = self.configs.to_compare(&agent) else { continue };
+            let Some((fingerprint, files)) = self.configs.begin_drift_check(&agent) else { continue };
             let Ok(Some(effective)) = self.store.effective_config(uid).await else { continue };
             let reported = agent.read(|session| session.part(Part::EffectiveConfig).cloned());
             let is_current =
                 reported.is_some_and(|reported| agent.data().is_stored_as(&reported, &effective));
             if !is_current {
-                if let Some(placed) = agent.data().placed().as_mut() {
-                    placed.reports_anew = true;
+                if let Some(placed) = agent.data().config_tracker().as_mut() {
+                    placed.needs_drift_check = true;
                 }
-                self.comparing.push_back(uid);
+                self.drift_queue.push_back(uid);
                 continue;
             }
             let secrets = plan.secrets.clone();
@@ -32,7 +32,7 @@ impl Rollouts {
                 scrub::drift(&secrets.scrubber, &files, effective).is_some_and(|found| !found.is_empty())
             };
             let drifted = tokio::task::spawn_blocking(compare).await.unwrap_or(false);
-            self.configs.compared(&agent, fingerprint, drifted);
+            self.configs.finish_drift_check(&agent, fingerprint, drifted);
         }
     }
 }

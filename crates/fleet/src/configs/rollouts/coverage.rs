@@ -1,4 +1,4 @@
-//! What the gates can see: what a revision does to a Collector's own metrics, and how many agents each gate would cover.
+//! Gate coverage: how a revision affects a Collector's own metrics, and how many agents each gate would cover.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use server_base::clock;
 use store::StoreError;
 
 use super::super::preview::{Proposal, preview_query};
-use super::super::{Configs, Plan, checked};
+use super::super::{Configs, Plan, to_config_files};
 use super::release::attributes;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::route;
@@ -22,7 +22,7 @@ use crate::peers::route;
 /// The longest hold that the samples in memory can span, together with the time that a symptom must last.
 const MAX_HOLD: Duration = Duration::from_secs(480);
 
-/// The settings with which components hold data back, by section and start of the component's ID.
+/// Settings that make components buffer data, by section and component ID prefix.
 const HOLDS: [(&str, &str, &[&str]); 6] = [
     ("exporters", "", &["sending_queue", "batch", "flush_timeout"]),
     ("processors", "batch", &["timeout"]),
@@ -32,12 +32,12 @@ const HOLDS: [(&str, &str, &[&str]); 6] = [
     ("processors", "tail_sampling", &["decision_wait"]),
 ];
 
-/// What a revision means for the telemetry gate.
+/// A revision's effects on the telemetry gate.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Effects {
-    /// How long it may hold data back on purpose.
+    /// How long it may buffer data by design.
     hold: Duration,
-    /// Under any supervisor but ours, its readers replace the one that reports to the server.
+    /// Under any supervisor but Muster's, its readers replace the one that reports to the server.
     has_readers: bool,
     disables_metrics: bool,
 }
@@ -63,20 +63,20 @@ impl Effects {
         }
     }
 
-    /// Those of the revision that an assignment's agents are to come to.
+    /// Returns the effects of an assignment's goal revision.
     pub(super) fn of_goal(plan: &Plan, assignment: &Assignment) -> Self {
         Self::of(assignment.goal().and_then(|id| plan.revision(id)?.files.as_ref()))
     }
 }
 
-/// How long an assignment's agents may hold data back: for its revision, or for one that they run beside it.
+/// Returns how long an assignment's agents may buffer data, under its revision and any that they run alongside it.
 pub(super) fn hold(plan: &Plan, assignment: &Assignment) -> Duration {
-    let beside = plan.assignments().iter().filter(|one| one.slot != assignment.slot);
-    let beside = beside.map(|one| Effects::of_goal(plan, one).hold).max().unwrap_or_default();
-    (Effects::of_goal(plan, assignment).hold + beside).min(MAX_HOLD)
+    let others = plan.assignments().iter().filter(|one| one.slot != assignment.slot);
+    let others = others.map(|one| Effects::of_goal(plan, one).hold).max().unwrap_or_default();
+    (Effects::of_goal(plan, assignment).hold + others).min(MAX_HOLD)
 }
 
-/// Asks a server about its connected agents that a rollout would reach.
+/// Request for a server's gate coverage over the connected agents that a rollout would reach.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Survey {
     slot: Slot,
@@ -87,7 +87,7 @@ pub(crate) struct Survey {
 }
 
 impl Configs {
-    /// How an agent delivers, if its metrics will still arrive after the update.
+    /// Returns an agent's delivery baseline, if its metrics will still arrive after the update.
     pub(super) fn delivery(&self, agent: &LiveAgent, effects: Effects) -> Option<Baseline> {
         let is_replaced = effects.has_readers && !agent.data().relays_metrics.load(Ordering::Relaxed);
         self.telemetry
@@ -106,44 +106,47 @@ impl Configs {
             self.store.revision_by_id(revision).await?.map(|(_, _, files)| files).unwrap_or_default();
         let stronger = preview_query(&self.plan(), proposal, revision, 0).stronger;
         let stronger = stronger.iter().map(|(_, selector)| selector.to_string()).collect();
-        let effects = tokio::task::spawn_blocking(move || Effects::of(checked(&stored).ok().as_ref()));
+        let effects =
+            tokio::task::spawn_blocking(move || Effects::of(to_config_files(&stored).ok().as_ref()));
         let (slot, selector, effects) =
             (proposal.slot, proposal.selector.to_string(), effects.await.unwrap_or_default());
         let survey = Survey { slot, revision, selector, stronger, effects };
-        let remote = self.peers.ask::<Coverage>(route::COVERAGE, &survey).await;
+        let remote = self.peers.call_reachable::<Coverage>(route::COVERAGE, &survey).await;
         Ok(remote.into_iter().fold(Self::survey(server.clone(), survey).await, Coverage::plus))
     }
 
-    /// This server's part of the answer.
+    /// Computes the coverage of this server's agents.
     pub(crate) async fn survey(server: Server<Endpoint>, survey: Survey) -> Coverage {
-        let walk = move || {
+        let scan = move || {
             let (configs, selector) = (&server.handler().configs, Selector::parse(&survey.selector).ok()?);
             let stronger: Vec<_> = survey.stronger.iter().filter_map(|it| Selector::parse(it).ok()).collect();
             let (plan, mut sum) = (configs.plan(), Coverage::default());
             server.agents().for_each(|agent| {
                 let (uid, data, attributes) = (agent.instance_uid(), agent.data(), attributes(agent));
                 let matches = |selector| plan.matches(selector, uid, &attributes);
-                let has = configs.tracked(agent, survey.slot).and_then(|tracked| tracked.desired.revision());
+                let current =
+                    configs.tracked(agent, survey.slot).and_then(|tracked| tracked.desired.revision());
                 let is_pinned = plan.desired(survey.slot, uid, None).revision().is_some();
-                let takes = data.is_approved() && survey.slot.accepted_by(agent.read(|it| it.capabilities()));
-                if takes
+                let accepts =
+                    data.is_approved() && survey.slot.accepted_by(agent.read(|it| it.capabilities()));
+                if accepts
                     && !is_pinned
-                    && has != Some(survey.revision)
+                    && current != Some(survey.revision)
                     && matches(&selector)
                     && !stronger.iter().any(matches)
                 {
-                    let is_well = data.health() != Some(false);
+                    let is_healthy = data.health() != Some(false);
                     sum = sum.plus(Coverage {
                         agents: 1,
                         health: (data.health() == Some(true)).into(),
-                        components: (is_well && data.unhealthy_components().is_some()).into(),
-                        telemetry: (is_well && configs.delivery(agent, survey.effects).is_some()).into(),
+                        components: (is_healthy && data.unhealthy_components().is_some()).into(),
+                        telemetry: (is_healthy && configs.delivery(agent, survey.effects).is_some()).into(),
                         validation: data.validates.load(Ordering::Relaxed).into(),
                     });
                 }
             });
             Some(sum)
         };
-        tokio::task::spawn_blocking(walk).await.ok().flatten().unwrap_or_default()
+        tokio::task::spawn_blocking(scan).await.ok().flatten().unwrap_or_default()
     }
 }

@@ -1,4 +1,5 @@
-//! Agents that say goodbye while a rollout runs or is paused, as pods do that are replaced. They are no failures.
+//! Tracks agents that disconnect gracefully during a running or paused rollout, such as replaced pods. They do not
+//! count as failures.
 
 use std::collections::HashMap;
 
@@ -12,7 +13,7 @@ use super::Rollouts;
 use crate::opamp::LiveAgent;
 use crate::peers::Uid;
 
-/// Those of one assignment.
+/// The departures of one assignment.
 #[derive(Debug, Default)]
 pub(super) struct Departures {
     /// The released agents that have not come back, and when they left.
@@ -23,7 +24,7 @@ pub(super) struct Departures {
 }
 
 impl Configs {
-    /// An agent on this server said goodbye.
+    /// Records the graceful disconnect of a local agent.
     pub(crate) fn departed(&self, agent: &LiveAgent) {
         for one in self.plan().assignments() {
             if matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused)
@@ -36,11 +37,12 @@ impl Configs {
 }
 
 impl Rollouts {
-    pub(super) fn note_departures(&mut self, plan: &Plan, new: Vec<Departure>) {
+    pub(super) fn record_departures(&mut self, plan: &Plan, new: Vec<Departure>) {
         self.departures.retain(|id, known| {
             let Some(one) = plan.assignment(*id).filter(|one| one.target.is_some()) else { return false };
             if known.started != one.rollout_started {
-                (known.started, known.others) = (one.rollout_started, 0);
+                known.started = one.rollout_started;
+                known.others = 0;
             }
             true
         });

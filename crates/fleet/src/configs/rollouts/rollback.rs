@@ -1,8 +1,8 @@
-//! The end of an automatic rollback. It starts with one transaction that marks the grants as reverted. From then on
-//! each agent's desired revision is its previous one, so a server crash interrupts nothing but this wait.
+//! Completes an automatic rollback. A rollback starts with one transaction that marks the grants as reverted. From then
+//! on each agent's desired revision is its previous one, so a server crash interrupts only this wait.
 
-use model::assignment::rollout::ANSWER_WITHIN;
-use model::assignment::{Given, Standing};
+use model::assignment::rollout::APPLY_TIMEOUT;
+use model::assignment::{ApplyStatus, SlotContent};
 use model::{Assignment, AssignmentId, AssignmentState, UnixMillis};
 use server_base::clock;
 use store::{AssignmentChange, StoreError};
@@ -13,19 +13,24 @@ use super::candidates::STAGED_RECONNECT_GRACE;
 
 impl Rollouts {
     /// How many agents are back on their previous revision, and how many are still awaited.
-    pub(super) fn returned(&self, plan: &Plan, assignment: &Assignment, now: UnixMillis) -> (u64, u64) {
+    pub(super) fn rollback_progress(
+        &self,
+        plan: &Plan,
+        assignment: &Assignment,
+        now: UnixMillis,
+    ) -> (u64, u64) {
         let just_restarted =
             assignment.updated_at < self.started && now.since(self.started) < STAGED_RECONNECT_GRACE;
         let (mut back, mut awaited) = (0, 0);
         for (uid, grant) in plan.reverted(assignment) {
-            if grant.previous == Given::Unknown && assignment.settled.is_none() {
+            if grant.previous == SlotContent::Unknown && assignment.settled.is_none() {
                 continue;
             }
             let agent = self.configs.observe(&self.server, assignment, uid, false);
             match agent.filter(|agent| !agent.silent).and_then(|agent| agent.standing()) {
-                Some(Standing::Applied) => back += 1,
-                Some(Standing::Applying | Standing::Waiting) => awaited += 1,
-                Some(Standing::Failed | Standing::Unanswered) => {}
+                Some(ApplyStatus::Applied) => back += 1,
+                Some(ApplyStatus::Applying | ApplyStatus::Waiting) => awaited += 1,
+                Some(ApplyStatus::Failed | ApplyStatus::Unanswered) => {}
                 // It is offered its previous revision when it reconnects.
                 None => awaited += u64::from(just_restarted),
             }
@@ -41,11 +46,13 @@ impl Rollouts {
         else {
             return Ok(());
         };
-        let is_overdue = now.since(assignment.updated_at.max(self.started)) >= ANSWER_WITHIN;
-        if !is_overdue && (!self.is_synced(assignment) || self.returned(&plan, assignment, now).1 > 0) {
+        let is_overdue = now.since(assignment.updated_at.max(self.started)) >= APPLY_TIMEOUT;
+        if !is_overdue
+            && (!self.is_synced(assignment) || self.rollback_progress(&plan, assignment, now).1 > 0)
+        {
             return Ok(());
         }
         let to = Assignment { state: AssignmentState::RolledBack, updated_at: now, ..assignment.clone() };
-        self.carry_out(&plan, AssignmentChange::of(to)).await
+        self.commit_change(&plan, AssignmentChange::of(to)).await
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps the rollouts of a base and its layers apart. An agent is in the open stage of one of them at a time, and answers
-//! to the gates of the one that released it last.
+//! Serialises the rollouts of a base and its layers. An agent is in the open stage of only one at a time, and is
+//! subject to the gates of the one that released it last.
 
 use model::assignment::rollout::Phase;
 use model::assignment::{FaultKind, Grant};
@@ -31,7 +31,7 @@ pub(super) fn is_handed_over(
 }
 
 /// Whether an agent runs a revision that has failed on it, or that stopped its rollout in this agent's stage.
-fn is_harmed(plan: &Plan, by: &Assignment, uid: InstanceUid) -> bool {
+fn is_affected_by_failure(plan: &Plan, by: &Assignment, uid: InstanceUid) -> bool {
     let is_stopped = by.pause.as_ref().is_some_and(|fault| fault.kind != FaultKind::Operator);
     plan.grant(by.id, uid).is_some_and(|grant| {
         !grant.reverted
@@ -41,7 +41,7 @@ fn is_harmed(plan: &Plan, by: &Assignment, uid: InstanceUid) -> bool {
 }
 
 impl Rollouts {
-    /// Tells whether another rollout is still testing an agent, or returning it to its previous revision.
+    /// Returns a predicate for whether another rollout is still testing an agent or rolling it back.
     pub(super) fn busy<'a>(
         &'a self,
         plan: &'a Plan,
@@ -59,7 +59,7 @@ impl Rollouts {
                 let is_known = rollout.is_some_and(|rollout| rollout.has(uid));
                 match (one.state, plan.grant(one.id, uid)) {
                     (AssignmentState::RollingBack, Some(grant)) => grant.reverted,
-                    // A machine learns of its new stage in the next turn.
+                    // A state machine learns of its new stage in the next iteration.
                     (AssignmentState::Rolling, Some(grant)) => {
                         !grant.reverted && grant.batch == one.batches && (*is_open || !is_known)
                     }
@@ -70,8 +70,8 @@ impl Rollouts {
         }
     }
 
-    /// Leaves out the candidates that another rollout has harmed, and puts busy ones last. `None`: the rollout must
-    /// wait, because it has been tried on no agent and none is left to try it on.
+    /// Removes candidates affected by another rollout's failure and sorts busy ones last. Returns `None` if the rollout
+    /// must wait, because it has not been tried on any agent and no candidate is left.
     pub(super) fn sequence(
         &self,
         plan: &Plan,
@@ -83,7 +83,7 @@ impl Rollouts {
         if others.is_empty() || candidates.is_empty() {
             return Some(candidates);
         }
-        candidates.retain(|(uid, _)| !others.iter().any(|one| is_harmed(plan, one, *uid)));
+        candidates.retain(|(uid, _)| !others.iter().any(|one| is_affected_by_failure(plan, one, *uid)));
         let is_busy = self.busy(plan, assignment, now);
         candidates.sort_by_cached_key(|(uid, _)| is_busy(*uid));
         (!candidates.is_empty() || assignment.batches > 0).then_some(candidates)

@@ -1,7 +1,7 @@
-//! What the steps of a rollout change, and how they stand in the audit trail and the log.
+//! The changes made by rollout steps, and their audit entries and log messages.
 
 use model::assignment::delivery::{SIGNALS, Scope, Verdict, bit};
-use model::assignment::rollout::{ANSWER_WITHIN, RESTART_LOOP};
+use model::assignment::rollout::{APPLY_TIMEOUT, RESTART_LOOP};
 use model::assignment::strategy::OnFailure;
 use model::assignment::{ApprovalState, Fault, FaultKind};
 use model::health::unhealthy_components;
@@ -13,12 +13,12 @@ use store::webhooks::{Event, EventKind};
 use store::{AssignmentChange, AuditEntry, StoreError};
 
 use super::super::Plan;
-use super::super::change::told;
-use super::super::placed::fit_for_people;
+use super::super::change::audit_json;
+use super::super::placed::sanitize_text;
 use super::Rollouts;
 
-/// So many of those who left are named.
-const NAMED: usize = 5;
+/// Maximum number of agents listed by name in a message or audit entry.
+const MAX_NAMED_AGENTS: usize = 5;
 
 impl Rollouts {
     /// Pauses a rollout, or rolls it back.
@@ -29,21 +29,21 @@ impl Rollouts {
         fault: Fault,
         now: UnixMillis,
     ) -> Result<AssignmentChange, StoreError> {
-        let left = match fault.kind {
+        let detail = match fault.kind {
             _ if !fault.text.is_empty() => Some(fault.text.clone()),
             FaultKind::HealthLost => self.unhealthy_component(plan, assignment, fault.agent).await?,
-            FaultKind::Left => Some(self.left(assignment, now).await?),
+            FaultKind::Left => Some(self.describe_departures(assignment, now).await?),
             _ => None,
         };
         let live =
             |uid| Some(self.configs.observe(&self.server, assignment, uid, false)?.tracked?.place.reason);
-        let said = left.or_else(|| {
+        let reported_reason = detail.or_else(|| {
             let uid =
                 fault.agent.filter(|_| matches!(fault.kind, FaultKind::Failed | FaultKind::NoAnswer))?;
             self.faults.get(&(uid, assignment.slot)).cloned().or_else(|| live(uid))
         });
         let rollout = self.running.get(&assignment.id).map(|(_, rollout)| rollout);
-        let mut text = said.filter(|text| !text.is_empty()).unwrap_or_else(|| match fault.kind {
+        let mut text = reported_reason.filter(|text| !text.is_empty()).unwrap_or_else(|| match fault.kind {
             FaultKind::HealthLost => "it was healthy and became unhealthy".to_owned(),
             FaultKind::Failed => "it failed to apply the configuration and reported no reason".to_owned(),
             FaultKind::RestartLoop => format!("it restarted {RESTART_LOOP} times after the update"),
@@ -88,7 +88,7 @@ impl Rollouts {
             stored.and_then(|agent| ComponentHealth::decode(agent.parts.get(Part::Health)?.clone()).ok());
         let mut paths = health.iter().filter(|root| root.healthy).flat_map(unhealthy_components);
         let path = paths.find(|path| bit(&[path]) & before == 0);
-        Ok(path.map(|path| fit_for_people(&format!("its component {path} became unhealthy"))))
+        Ok(path.map(|path| sanitize_text(&format!("its component {path} became unhealthy"))))
     }
 
     /// The signal or exporter in parentheses. Only the server that holds an agent knows its exporters.
@@ -102,15 +102,19 @@ impl Rollouts {
                     .read(uid, |it| it.exporter(bit).map(|(id, signal)| format!("{signal} to {id}")))?
             }),
         };
-        name.map(|name| format!(" ({})", fit_for_people(&name))).unwrap_or_default()
+        name.map(|name| format!(" ({})", sanitize_text(&name))).unwrap_or_default()
     }
 
-    /// Who left, by name.
-    async fn left(&self, assignment: &Assignment, now: UnixMillis) -> Result<String, StoreError> {
+    /// Describes the agents that disconnected, by name.
+    async fn describe_departures(
+        &self,
+        assignment: &Assignment,
+        now: UnixMillis,
+    ) -> Result<String, StoreError> {
         let rollout = self.running.get(&assignment.id);
         let (unanswered, early) =
             rollout.map(|(_, it)| (it.left(now), it.departed_untested(now))).unwrap_or_default();
-        let (left, what) = match early.len() > unanswered.len() {
+        let (left, summary) = match early.len() > unanswered.len() {
             true => (early, "the revision may shut agents down; these left soon after the update".to_owned()),
             false => {
                 let batch = assignment.batches;
@@ -123,7 +127,7 @@ impl Rollouts {
             }
         };
         let mut names = Vec::new();
-        for uid in left.iter().take(NAMED) {
+        for uid in left.iter().take(MAX_NAMED_AGENTS) {
             let facts = self.store.get_agent(*uid).await?.map(|agent| agent.summary.facts);
             let name = facts.and_then(|facts| [facts.host, facts.name].into_iter().find(|it| !it.is_empty()));
             names.push(name.unwrap_or_else(|| uid.to_string()));
@@ -132,20 +136,20 @@ impl Rollouts {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        Ok(format!("{what}: {}{more}", names.join(", ")))
+        Ok(format!("{summary}: {}{more}", names.join(", ")))
     }
 
     fn no_answer(&self, id: AssignmentId, agent: Option<InstanceUid>) -> String {
         let rollout = self.running.get(&id).map(|(_, rollout)| rollout).zip(agent);
-        let patience = rollout.map_or(ANSWER_WITHIN, |(rollout, agent)| rollout.patience(agent));
-        format!("it did not respond within {} minutes", patience.as_secs() / 60)
+        let timeout = rollout.map_or(APPLY_TIMEOUT, |(rollout, agent)| rollout.response_timeout(agent));
+        format!("it did not respond within {} minutes", timeout.as_secs() / 60)
     }
 }
 
-/// What webhooks are told about a rollout that has stopped.
+/// Builds the webhook event for a stopped rollout.
 pub(super) fn event(plan: &Plan, to: &Assignment) -> Option<Event> {
     let (known, fault) = (plan.revision(to.target?)?, to.pause.as_ref()?);
-    let (kind, what) = match to.state {
+    let (kind, summary) = match to.state {
         AssignmentState::RollingBack => (EventKind::RolloutRolledBack, "rolled back"),
         _ => (EventKind::RolloutPaused, "paused"),
     };
@@ -153,7 +157,7 @@ pub(super) fn event(plan: &Plan, to: &Assignment) -> Option<Event> {
     let reason = format!("{}: {}", fault.kind.as_str(), plan.secrets.mask(&fault.text));
     Some(Event {
         kind,
-        text: format!("Rollout of {name} revision {revision} {what}: {reason}"),
+        text: format!("Rollout of {name} revision {revision} {summary}: {reason}"),
         data: json!({ "assignment": to.id.to_string(), "name": name, "revision": revision, "reason": reason }),
     })
 }
@@ -170,8 +174,8 @@ pub(super) fn finish(assignment: &Assignment, target: RevisionId, now: UnixMilli
     AssignmentChange { settle: true, ..AssignmentChange::of(assignment) }
 }
 
-/// What the rollout itself does stands in the audit trail too.
-pub(super) fn entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry {
+/// Builds the audit entry for a change made by the rollout itself.
+pub(super) fn audit_entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry {
     let to = &change.assignment;
     let action = match to.state {
         AssignmentState::Done => "assignment.done",
@@ -184,19 +188,22 @@ pub(super) fn entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry {
         }
         _ => "assignment.failure",
     };
-    let before = plan.assignment(to.id).map(|from| told(plan, from));
-    let mut after = told(plan, to);
+    let before = plan.assignment(to.id).map(|from| audit_json(plan, from));
+    let mut after = audit_json(plan, to);
     after["released"] = change.grant.len().into();
     if !change.failed.is_empty() {
-        let named =
-            change.failed.iter().take(NAMED).map(|(uid, kind)| (uid.to_string(), json!(kind.as_str())));
+        let named = change
+            .failed
+            .iter()
+            .take(MAX_NAMED_AGENTS)
+            .map(|(uid, kind)| (uid.to_string(), json!(kind.as_str())));
         after["failed"] = change.failed.len().into();
         after["failed_agents"] = named.collect();
     }
     AuditEntry::of_system(to.updated_at, action, format!("assignment/{}", to.id)).with(before, Some(after))
 }
 
-pub(super) fn in_words(change: &AssignmentChange) -> String {
+pub(super) fn describe(change: &AssignmentChange) -> String {
     let (assignment, released) = (&change.assignment, change.grant.len());
     match (assignment.state, &assignment.pause) {
         (AssignmentState::Rolling, _) if released > 0 => {

@@ -1,4 +1,4 @@
-//! Publishes where each rollout stands: its phase for the API, and samples for its chart.
+//! Publishes each rollout's status: its phase for the API, and samples for its chart.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use store::assignments::RolloutSample;
 use super::super::Plan;
 use super::Rollouts;
 
-/// The shortest time between samples of one stage. It grows with the rollout's age, so a month has about 1,000.
+/// Minimum interval between samples of one stage. It grows with the rollout's age, so a month yields about 1,000
+/// samples.
 const PERIOD: Duration = Duration::from_secs(2);
 
 impl Rollouts {
@@ -60,7 +61,7 @@ impl Rollouts {
             (AssignmentState::RollingBack | AssignmentState::RolledBack, ..) => {
                 let grants = || plan.reverted(assignment);
                 let failed = grants().filter(|(_, grant)| grant.failure.is_some()).count();
-                [grants().count() as u64, 0, failed as u64, self.returned(plan, assignment, now).0]
+                [grants().count() as u64, 0, failed as u64, self.rollback_progress(plan, assignment, now).0]
             }
             (_, Some(status), _) => [status.released, status.healthy, status.failed, 0],
             (_, None, last) => [last?.released, last?.healthy, last?.failed, 0],

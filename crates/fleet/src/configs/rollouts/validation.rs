@@ -1,5 +1,5 @@
-//! Validation on a real agent: one of our supervisors runs its own validation command on a candidate. An operator can
-//! ask for it, and a rollout does it before its first stage.
+//! Validation on a real agent: a Muster supervisor runs its validation command on a candidate configuration. Runs on an
+//! operator's request and before a rollout's first stage.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,18 +16,18 @@ use serde::{Deserialize, Serialize};
 use server_base::http::problem::ApiError;
 use tokio::sync::oneshot;
 
-use super::super::placed::fit_for_people;
+use super::super::placed::sanitize_text;
 use super::super::{Configs, Plan, candidate};
 use super::Rollouts;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{TIMEOUT, Uid, route, wrap};
 
-/// How long an agent has for its response: an agent that polls gets the request within 30 s by default.
-const RESPONSE_WITHIN: Duration = Duration::from_secs(40);
-/// How many agents must reject a revision, if there are so many: one alone may have a fault of its own.
-const OPINIONS: usize = 3;
+/// Timeout for an agent's response. A polling agent gets the request within 30 s by default.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
+/// Number of agents that must reject a revision, if that many are available. A single rejection may be a local fault.
+const REJECTION_QUORUM: usize = 3;
 
-/// Asks a server to have the first of these agents validate that it holds and that can.
+/// Asks a server to validate a candidate on the first listed agent that it holds and that supports validation.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Validate {
     agents: Vec<Uid>,
@@ -43,20 +43,21 @@ enum Candidate {
 /// The agent that was asked, and its verdict if it responded.
 pub(crate) type Validated = (Uid, Option<Result<(), String>>);
 
-/// The validation of the rollout that started at this time. Once it has ended, an operator who resumes overrules it.
+/// Each rollout's validation, with the rollout's start time. Once it has ended, resuming the rollout overrides its
+/// result.
 pub(super) type Validations =
     std::collections::HashMap<AssignmentId, (UnixMillis, Option<oneshot::Receiver<Outcome>>)>;
 
-/// Where a rollout's validation stands.
+/// Status of a rollout's validation.
 #[derive(Debug)]
 pub(super) enum Outcome {
     Pending,
-    /// So many agents accepted the revision; 0 if none could be asked.
+    /// The number of agents that accepted the revision, or 0 if none could be asked.
     Passed(u64),
     Rejected(Fault),
 }
 
-fn checked(plan: &Plan, files: &[NewFile]) -> Result<ConfigFiles, String> {
+fn check_files(plan: &Plan, files: &[NewFile]) -> Result<ConfigFiles, String> {
     let files =
         files.iter().map(|it| ConfigFile::new(it.name.as_str(), it.content_type.clone(), it.body.as_str()));
     let files = ConfigFiles::try_new(files).map_err(|error| error.to_string())?;
@@ -67,7 +68,7 @@ impl Candidate {
     /// What an agent would be offered.
     fn config(&self, plan: &Plan, agent: &LiveAgent) -> Result<wire::AgentConfigMap, String> {
         match self {
-            Self::Files(files) => candidate::of_files(plan, agent, &checked(plan, files)?),
+            Self::Files(files) => candidate::of_files(plan, agent, &check_files(plan, files)?),
             Self::Target(id) => candidate::of_target(plan, agent, *id),
         }
     }
@@ -87,10 +88,10 @@ impl Configs {
         let agent = request.agents.iter().find_map(|uid| capable(server, *uid))?;
         let config = match request.candidate.config(&plan, &agent) {
             Ok(config) => config,
-            Err(why) => return Some((Uid(agent.instance_uid()), Some(Err(why)))),
+            Err(reason) => return Some((Uid(agent.instance_uid()), Some(Err(reason)))),
         };
-        let verdict = endpoint.custom_messages.validate(&agent, config, RESPONSE_WITHIN).await;
-        let masked = |error: String| fit_for_people(&plan.secrets.scrubber.text(&error));
+        let verdict = endpoint.custom_messages.validate(&agent, config, RESPONSE_TIMEOUT).await;
+        let masked = |error: String| sanitize_text(&plan.secrets.scrubber.text(&error));
         Some((Uid(agent.instance_uid()), verdict.map(|verdict| verdict.map_err(masked))))
     }
 
@@ -98,41 +99,43 @@ impl Configs {
         let mut found = Self::validate_here(server, request).await;
         for peer in self.peers.cluster.peers() {
             if found.is_none() {
-                let answer =
-                    self.peers.cluster.call(&peer, route::VALIDATE, request, RESPONSE_WITHIN + TIMEOUT);
-                found = answer.await.ok().flatten();
+                let response =
+                    self.peers.cluster.call(&peer, route::VALIDATE, request, RESPONSE_TIMEOUT + TIMEOUT);
+                found = response.await.ok().flatten();
             }
         }
         found
     }
 
-    /// Has one of these agents validate files that are not saved.
+    /// Validates unsaved files on one of the given agents.
     pub(crate) async fn validate_files(
         &self,
         server: &Server<Endpoint>,
         agents: Vec<InstanceUid>,
         files: Vec<NewFile>,
     ) -> Result<Validation, ApiError> {
-        checked(&self.plan(), &files)
-            .map_err(|why| ApiError::unprocessable(Some("files".to_owned()), why))?;
+        check_files(&self.plan(), &files)
+            .map_err(|reason| ApiError::unprocessable(Some("files".to_owned()), reason))?;
         let request = Validate { agents: wrap(agents), candidate: Candidate::Files(files) };
-        let nobody = "no connected agent that matches the selector can validate; that takes `muster supervisor` with \
+        let no_validator = "no connected agent that matches the selector can validate; that takes `muster supervisor` with \
                       accepts_remote_config and a validation command";
         let (Uid(uid), verdict) =
-            self.validate(server, &request).await.ok_or_else(|| ApiError::conflict(nobody))?;
-        let silent =
-            format!("agent {uid} did not respond within {RESPONSE_WITHIN:?}, or the files exceed 1 MiB");
-        let error = verdict.ok_or_else(|| ApiError::conflict(silent))?.err();
+            self.validate(server, &request).await.ok_or_else(|| ApiError::conflict(no_validator))?;
+        let timed_out =
+            format!("agent {uid} did not respond within {RESPONSE_TIMEOUT:?}, or the files exceed 1 MiB");
+        let error = verdict.ok_or_else(|| ApiError::conflict(timed_out))?.err();
         let host = self.store.get_agent(uid).await?.map(|agent| agent.summary.facts.host);
         let mut validation = Validation::default();
-        (validation.instance_uid, validation.host) = (uid.to_string(), host.filter(|host| !host.is_empty()));
-        (validation.valid, validation.error) = (error.is_none(), error);
+        validation.instance_uid = uid.to_string();
+        validation.host = host.filter(|host| !host.is_empty());
+        validation.valid = error.is_none();
+        validation.error = error;
         Ok(validation)
     }
 
     async fn validate_target(&self, server: &Server<Endpoint>, mut request: Validate) -> Outcome {
         let mut outcome = Outcome::Passed(0);
-        for _ in 0..OPINIONS {
+        for _ in 0..REJECTION_QUORUM {
             let Some((uid, Some(verdict))) = self.validate(server, &request).await else { break };
             let Err(error) = verdict else { return Outcome::Passed(1) };
             let text = format!("it rejected the revision in advance, so no agent was offered it: {error}");
@@ -144,7 +147,7 @@ impl Configs {
 }
 
 impl Rollouts {
-    /// Starts the validation that precedes a first stage, or looks at it. It runs beside the rollout task.
+    /// Starts or polls the validation that precedes the first stage. It runs in a separate task.
     pub(super) fn validation(
         &mut self,
         assignment: &Assignment,

@@ -3,7 +3,7 @@
 
 use std::time::Instant;
 
-use model::assignment::delivery::{Others, Sample};
+use model::assignment::delivery::{ControlGroup, Sample};
 use model::{Assignment, UnixMillis};
 use opamp_proto::InstanceUid;
 use server_base::clock;
@@ -12,16 +12,16 @@ use super::super::offers::Tracked;
 use super::Rollouts;
 
 impl Rollouts {
-    /// Tells each machine which of its agents are connected, how seldom they poll, and what they deliver.
-    pub(super) fn look_around(&mut self) {
-        self.looked = Instant::now();
+    /// Updates each state machine with its agents' connection state, poll intervals and delivery samples.
+    pub(super) fn poll_agents(&mut self) {
+        self.last_presence_check = Instant::now();
         let (now, plan, telemetry) = (clock::now(), self.configs.plan(), &self.configs.telemetry);
         telemetry.prune(now);
         let latest = if self.running.is_empty() { Vec::new() } else { telemetry.latest() };
         for assignment in
             plan.assignments().iter().filter(|one| self.running.contains_key(&one.id)).collect::<Vec<_>>()
         {
-            let mut others = Others::default();
+            let mut others = ControlGroup::default();
             self.split(assignment, &latest)[1].iter().for_each(|sample| others.add(sample, now));
             let Some((_, rollout)) = self.running.get_mut(&assignment.id) else { continue };
             let departures = self.departures.entry(assignment.id).or_default();
@@ -31,7 +31,7 @@ impl Rollouts {
                 let agent = self.configs.observe(&self.server, assignment, uid, measured);
                 let gap = agent.as_ref().and_then(|agent| agent.gap);
                 let agent = agent.filter(|agent| !agent.silent);
-                rollout.look(uid, agent.is_some(), gap, now);
+                rollout.update_presence(uid, agent.is_some(), gap, now);
                 rollout.set_departed(uid, agent.is_none() && departures.released.contains_key(&uid));
                 let Some(agent) = agent else { continue };
                 if departures.released.get(&uid).is_some_and(|left| *left <= agent.since) {

@@ -1,5 +1,5 @@
-//! /api/v1/assignments: who gets which configuration. Rollouts are stopped and resumed in `rollouts`, whom an
-//! assignment reaches is in `reach`, overrides of single agents in `overrides`.
+//! /api/v1/assignments: maps configurations to agents. See `rollouts` for pausing and resuming, `reach` for the agents
+//! that an assignment matches, and `overrides` for pins.
 
 use api::assignments::{
     AssignmentQuery, AssignmentStatus as AssignmentJson, AssignmentStatusPage, DeleteAssignment,
@@ -43,17 +43,18 @@ pub(super) async fn list(
         parameters.parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?;
     let (after, limit): (usize, _) = (after.unwrap_or(0), parameters.limit()? as usize);
     let plan = context.configs.plan();
-    let is_of = |one: &&Assignment| {
+    let matches_config = |one: &&Assignment| {
         let config = one.goal().and_then(|id| plan.revision(id)).map(|known| known.config.as_str());
         parameters.get("config").is_none_or(|name| config == Some(name))
     };
     let is_visible = context.configs.visible(&caller).await?;
-    let is_in = |one: &&Assignment| is_visible(one.id) && state.is_none_or(|state| one.state == state);
-    let all: Vec<_> = plan.assignments().iter().filter(is_in).filter(is_of).collect();
+    let matches_state =
+        |one: &&Assignment| is_visible(one.id) && state.is_none_or(|state| one.state == state);
+    let all: Vec<_> = plan.assignments().iter().filter(matches_state).filter(matches_config).collect();
     let total = all.len();
     let page: Vec<_> = all.into_iter().skip(after).take(limit).collect();
-    let figures = config_json::Figures::of(&context, &plan, page.iter().copied()).await?;
-    let items: Vec<_> = page.into_iter().map(|one| config_json::assignment(&figures, one)).collect();
+    let stats = config_json::AssignmentStats::load(&context, &plan, page.iter().copied()).await?;
+    let items: Vec<_> = page.into_iter().map(|one| config_json::assignment(&stats, one)).collect();
     let next = after + items.len();
     let next_cursor = (next < total).then(|| next.to_string());
     Ok(Json(AssignmentStatusPage { items, next_cursor, total: total as u64 }))
@@ -69,15 +70,16 @@ pub(super) async fn create(
     Body(new): Body<StagedAssignment>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let StagedAssignment { config, revision, selector: text, priority, batch_percent, strategy: asked } = new;
-    let how = strategy::parse(asked)?;
+    let StagedAssignment { config, revision, selector: text, priority, batch_percent, strategy: requested } =
+        new;
+    let parsed_strategy = strategy::parse(requested)?;
     let (row, slot) = revision_of(&context, &caller, &config, revision).await?;
     let (priority, batch_percent) = (priority.unwrap_or(0), percent(batch_percent)?);
     let selector = selector(&caller, &text)?;
     let text = if caller.scope().is_some() { selector.to_string() } else { text };
-    let told = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
+    let details = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
         "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
-        "strategy": strategy::in_effect(&how, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
+        "strategy": strategy::in_effect(&parsed_strategy, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
     let rollout = NewRollout {
         config: row.config,
         slot,
@@ -85,13 +87,13 @@ pub(super) async fn create(
         selector,
         priority,
         batch_percent: batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
-        strategy: how,
+        strategy: parsed_strategy,
         author: caller.name(),
     };
-    let entry = caller.entry("assignment.create", "assignment").with(None, Some(told));
-    let made = context.configs.assign(&context.server, rollout, entry).await?;
-    let json = one(&context, &made).await?;
-    Ok((StatusCode::CREATED, Tagged(made.version, Json(json))).into_response())
+    let entry = caller.entry("assignment.create", "assignment").with(None, Some(details));
+    let created = context.configs.assign(&context.server, rollout, entry).await?;
+    let json = to_json(&context, &created).await?;
+    Ok((StatusCode::CREATED, Tagged(created.version, Json(json))).into_response())
 }
 
 /// Shows an assignment and its rollout progress.
@@ -105,7 +107,7 @@ pub(super) async fn show(
 ) -> Result<Response, ApiError> {
     let plan = context.configs.plan();
     let found = find(&plan, &id)?;
-    answer(&context, found.clone()).await
+    respond(&context, found.clone()).await
 }
 
 /// Updates an assignment's selector, priority, batch size or strategy. Requires the operator role.
@@ -123,10 +125,10 @@ pub(super) async fn change(
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.change", format!("assignment/{id}")));
     let to = patch.selector.as_deref().map(|text| selector(&caller, text)).transpose()?;
     let batch_percent = percent(patch.batch_percent)?;
-    let how = strategy::with_batch(strategy::parse(patch.strategy)?, batch_percent);
+    let parsed_strategy = strategy::with_batch(strategy::parse(patch.strategy)?, batch_percent);
     let amend = move |assignment: &mut Assignment| {
-        assignment.strategy = how.clone().over(&assignment.strategy);
-        assignment.rollout_strategy = how.over(&assignment.rollout_strategy);
+        assignment.strategy = parsed_strategy.clone().over(&assignment.strategy);
+        assignment.rollout_strategy = parsed_strategy.over(&assignment.rollout_strategy);
         if let Some(selector) = to {
             assignment.selector = selector;
         }
@@ -135,7 +137,7 @@ pub(super) async fn change(
         assignment.rollout_percent = batch_percent.unwrap_or(assignment.rollout_percent);
     };
     let changed = context.configs.amend(&context.server, id, version.0, amend, entry).await?;
-    answer(&context, changed).await
+    respond(&context, changed).await
 }
 
 /// Rolls out a revision; an older one rolls back, the same one retries. Requires the operator role.
@@ -148,7 +150,7 @@ pub(super) async fn set_revision(
     caller: Caller,
     PathPart(id): PathPart,
     version: IfMatch,
-    Body(StagedRevision { revision, batch_percent, strategy: asked }): Body<StagedRevision>,
+    Body(StagedRevision { revision, batch_percent, strategy: requested }): Body<StagedRevision>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let plan = context.configs.plan();
@@ -156,11 +158,13 @@ pub(super) async fn set_revision(
     let row = context.store.revision(found.config, revision).await?.map(|(row, _)| row);
     let row =
         row.ok_or_else(|| ApiError::not_found(format!("the configuration has no revision {revision}")))?;
-    let (id, batch) =
-        (found.id, strategy::inherit(&plan, (found, &row), percent(batch_percent)?, strategy::parse(asked)?));
+    let (id, batch) = (
+        found.id,
+        strategy::inherit(&plan, (found, &row), percent(batch_percent)?, strategy::parse(requested)?),
+    );
     let entry = caller.entry("assignment.set-revision", format!("assignment/{id}"));
     let changed = context.configs.set_revision(&context.server, id, version.0, row.id, batch, entry).await?;
-    answer(&context, changed).await
+    respond(&context, changed).await
 }
 
 /// Deletes an assignment. Its agents keep their configuration, or with `clear` get an empty one first.
@@ -185,7 +189,7 @@ pub(super) async fn remove(
     Ok(if clear { StatusCode::ACCEPTED } else { StatusCode::NO_CONTENT })
 }
 
-/// A revision of a configuration, the last one when no number is given, and the slot that its name asks for.
+/// Returns a configuration's revision (the latest by default) and the slot that the name implies.
 pub(super) async fn revision_of(
     context: &Context,
     caller: &Caller,
@@ -198,7 +202,7 @@ pub(super) async fn revision_of(
         .store
         .config(config)
         .await?
-        .filter(|_| caller.sees_config(config))
+        .filter(|_| caller.can_access_config(config))
         .ok_or_else(|| unknown_config(config))?;
     if layer.is_some() {
         row.slot = Slot::Layer(row.id);
@@ -208,14 +212,14 @@ pub(super) async fn revision_of(
     found.ok_or_else(|| ApiError::not_found(format!("{config} has no revision {number}")))
 }
 
-async fn one(context: &Context, assignment: &Assignment) -> Result<AssignmentJson, ApiError> {
+async fn to_json(context: &Context, assignment: &Assignment) -> Result<AssignmentJson, ApiError> {
     let plan = context.configs.plan();
-    let figures = config_json::Figures::of(context, &plan, [assignment]).await?;
-    Ok(config_json::assignment(&figures, assignment))
+    let stats = config_json::AssignmentStats::load(context, &plan, [assignment]).await?;
+    Ok(config_json::assignment(&stats, assignment))
 }
 
-pub(super) async fn answer(context: &Context, assignment: Assignment) -> Result<Response, ApiError> {
-    let json = one(context, &assignment).await?;
+pub(super) async fn respond(context: &Context, assignment: Assignment) -> Result<Response, ApiError> {
+    let json = to_json(context, &assignment).await?;
     Ok(Tagged(assignment.version, Json(json)).into_response())
 }
 
@@ -229,7 +233,7 @@ pub(super) fn assignment_id(text: &str) -> Result<AssignmentId, ApiError> {
     Ok(AssignmentId(number))
 }
 
-/// Reads a selector, narrowed to the caller's scope.
+/// Parses a selector and narrows it to the caller's scope.
 pub(super) fn selector(caller: &Caller, text: &str) -> Result<Selector, ApiError> {
     let selector = Selector::parse(text)
         .map_err(|error| ApiError::unprocessable(Some("selector".to_owned()), error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Configurations, assignments and previews as the API writes them.
+//! Converts configurations, assignments and previews to API types.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use server_base::http::problem::ApiError;
 use store::{AgentName, AssignmentCount, ConfigRow, HistoryRow, MatchCounts, RevisionRow, StoredFile};
 
 use super::strategy;
-use crate::configs::{Plan, checked};
+use crate::configs::{Plan, to_config_files};
 use crate::context::Context;
 
 pub(crate) fn summary(row: &ConfigRow) -> ConfigSummary {
@@ -83,9 +83,9 @@ pub(crate) fn problem(problem: Problem) -> ConfigProblem {
     ConfigProblem { file, line, column, severity: severity.as_str().to_owned(), message }
 }
 
-/// Files that were checked when they were stored.
+/// Converts stored files, which were validated on write.
 pub(crate) fn files_of(stored: Vec<StoredFile>) -> Result<ConfigFiles, ApiError> {
-    checked(&stored).map_err(|error| ApiError::internal(&error))
+    to_config_files(&stored).map_err(|error| ApiError::internal(&error))
 }
 
 pub(crate) fn diff(difference: Difference) -> Diff {
@@ -111,8 +111,8 @@ pub(crate) fn diff(difference: Difference) -> Diff {
     Diff { files: files.collect(), changes: changes.collect() }
 }
 
-/// What assignments are told with, all of one moment.
-pub(crate) struct Figures {
+/// Snapshot of the data needed to render assignments.
+pub(crate) struct AssignmentStats {
     plan: Arc<Plan>,
     counts: Vec<AssignmentCount>,
     matches: HashMap<AssignmentId, MatchCounts>,
@@ -120,14 +120,14 @@ pub(crate) struct Figures {
     statuses: HashMap<AssignmentId, Status>,
 }
 
-impl Figures {
-    /// What it takes to tell these.
-    pub(crate) async fn of<'a>(
+impl AssignmentStats {
+    /// Loads the data for the given assignments.
+    pub(crate) async fn load<'a>(
         context: &Context,
         plan: &Arc<Plan>,
-        some: impl IntoIterator<Item = &'a Assignment>,
+        assignments: impl IntoIterator<Item = &'a Assignment>,
     ) -> Result<Self, ApiError> {
-        let stopped_by = some.into_iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
+        let stopped_by = assignments.into_iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
         Ok(Self {
             plan: plan.clone(),
             matches: context.configs.match_counts(plan).await?,
@@ -138,11 +138,11 @@ impl Figures {
     }
 }
 
-/// An assignment with how far its agents are.
-pub(crate) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatus {
-    let Figures { plan, counts, matches, agents, statuses } = figures;
+/// Renders an assignment with its progress.
+pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> AssignmentStatus {
+    let AssignmentStats { plan, counts, matches, agents, statuses } = stats;
     let stopped_by = one.pause.as_ref().and_then(|fault| agents.get(&fault.agent?));
-    let said = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
     let number =
         |id: Option<model::RevisionId>| id.and_then(|id| plan.revision(id)).map(|known| known.number);
     let known = one.goal().and_then(|id| plan.revision(id));
@@ -172,8 +172,8 @@ pub(crate) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatu
         pause: one.pause.as_ref().map(|fault| Pause {
             kind: fault.kind.as_str().to_owned(),
             agent: fault.agent.map(|uid| uid.to_string()),
-            agent_name: stopped_by.and_then(|it| said(&it.name)),
-            host: stopped_by.and_then(|it| said(&it.host)),
+            agent_name: stopped_by.and_then(|it| non_empty(&it.name)),
+            host: stopped_by.and_then(|it| non_empty(&it.host)),
             text: plan.secrets.mask(&fault.text),
         }),
         progress: progress(one, counts, matches.get(&one.id).copied().unwrap_or_default()),
@@ -184,7 +184,7 @@ pub(crate) fn assignment(figures: &Figures, one: &Assignment) -> AssignmentStatu
     status
 }
 
-/// How far the agents are about which an assignment decides.
+/// Computes the progress of the agents that an assignment controls.
 fn progress(one: &Assignment, counts: &[AssignmentCount], matches: MatchCounts) -> Progress {
     let goal = one.goal();
     let mut progress = Progress { outranked: matches.outranked, ..Progress::default() };
@@ -216,7 +216,7 @@ fn progress(one: &Assignment, counts: &[AssignmentCount], matches: MatchCounts) 
     }
     // `counts` lacks agents that matched a moment ago, and those that have been offline ever since.
     if one.state != AssignmentState::Clearing {
-        // `matches` judges by capabilities alone, not by platforms, signals or variables.
+        // `matches` considers only capabilities, not platforms, signals or variables.
         let unsuited = progress.incapable.saturating_sub(matches.incapable);
         let missing = (matches.connected + matches.offline).saturating_sub(progress.eligible + unsuited);
         progress.offline += missing.min(offline);

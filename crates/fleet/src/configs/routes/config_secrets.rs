@@ -26,8 +26,8 @@ pub(super) async fn list(
     caller: Caller,
 ) -> Result<Json<ConfigSecretList>, ApiError> {
     let (plan, mut users) = (context.configs.plan(), context.configs.secret_users().await?);
-    users.values_mut().for_each(|names| names.retain(|name| caller.sees_config(name)));
-    let own = plan.secrets.current().filter(|row| caller.sees_config(&row.name));
+    users.values_mut().for_each(|names| names.retain(|name| caller.can_access_config(name)));
+    let own = plan.secrets.current().filter(|row| caller.can_access_config(&row.name));
     let items = own.map(|row| json(row, users.remove(&row.name))).collect();
     Ok(Json(ConfigSecretList { items }))
 }
@@ -56,7 +56,7 @@ pub(super) async fn set(
     }
     let entry = caller.entry("secret.set", format!("config-secret/{name}"));
     let mut users = context.configs.secret_users().await?.remove(&name);
-    users.iter_mut().for_each(|names| names.retain(|name| caller.sees_config(name)));
+    users.iter_mut().for_each(|names| names.retain(|name| caller.can_access_config(name)));
     let row = context.configs.set_secret(&context.server, name, value.into(), entry).await?;
     Ok(Json(json(&row, users)))
 }

@@ -1,6 +1,5 @@
-//! /api/v1/configs: configurations, their revisions and differences. What a configuration may hold is
-//! `agent_config`'s matter, files that are not kept are in [`super::drafts`], who gets it is in
-//! [`super::assignments`].
+//! /api/v1/configs: configurations, revisions and diffs. `agent_config` validates the contents, `drafts` handles
+//! unsaved files, and `assignments` maps configurations to agents.
 
 use agent_config::redact::redact_file;
 use agent_config::{ConfigFiles, bridge, diff};
@@ -21,13 +20,13 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{LargeBody, Parameters, PathPart, PathParts};
 use server_base::http::version::{IfMatch, Tagged};
-use store::{Added, Changed, ConfigRow, Seen, StoredFile};
+use store::{AddRevisionOutcome, ChangeOutcome, ConfigRow, RevisionBase, StoredFile};
 
 use super::config_json::{self, files_of};
-use super::drafts::{accepted, aside};
+use super::drafts::{run_blocking, validate_files};
 use crate::context::Context;
 
-/// The longest message and description, in characters.
+/// Maximum length of a message or description, in characters.
 const MAX_TEXT: usize = 1000;
 
 /// Lists configurations.
@@ -60,8 +59,8 @@ pub(super) async fn create(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let NewConfig { name, description, message, files } = new;
-    let files = accepted(&context, &caller, files)?;
-    made(&context, &caller, "config.create", name, description, message, files).await
+    let files = validate_files(&context, &caller, files)?;
+    create_config(&context, &caller, "config.create", name, description, message, files).await
 }
 
 /// Imports an agent's effective configuration. Requires the operator role.
@@ -78,8 +77,8 @@ pub(super) async fn import(
     let uid = agent.parse().map_err(|error: opamp_proto::uid::InvalidUid| {
         ApiError::unprocessable(Some("agent".to_owned()), error.to_string())
     })?;
-    let is_own = caller.sees_agent(&context.store.labels(uid).await?);
-    let found = context.fleet.agent(uid).await?.filter(|_| is_own);
+    let is_visible = caller.can_access_agent(&context.store.labels(uid).await?);
+    let found = context.fleet.agent(uid).await?.filter(|_| is_visible);
     let found = found.ok_or_else(|| ApiError::not_found(format!("there is no agent {uid}")))?;
     let effective = found.parts.get(Part::EffectiveConfig).cloned();
     let effective = effective.and_then(|bytes| EffectiveConfig::decode(bytes).ok());
@@ -87,7 +86,7 @@ pub(super) async fn import(
     let description =
         found.parts.get(Part::Description).and_then(|it| AgentDescription::decode(it.clone()).ok());
     if description.is_some_and(|it| bridge::is_bridge(&it.into())) {
-        files = aside(move || bridge::resource::import(&files)).await?;
+        files = run_blocking(move || bridge::resource::import(&files)).await?;
         if files.is_empty() {
             return Err(ApiError::conflict(
                 "the Bridge reports no managed resource; label one opentelemetry.io/opamp-managed=true and restart the Bridge",
@@ -104,20 +103,28 @@ pub(super) async fn import(
         files.insert(String::new(), raw);
     }
     let text = |body: bytes::Bytes| String::from_utf8(body.to_vec());
-    let mut taken = Vec::new();
+    let mut imported = Vec::new();
     for (name, file) in files {
         let Ok(body) = text(file.body) else {
             return Err(ApiError::conflict(format!("the agent's file {name:?} is not text")));
         };
         let content_type = (!file.content_type.is_empty()).then_some(file.content_type);
-        taken.push(NewFile { name, content_type, body });
+        imported.push(NewFile { name, content_type, body });
     }
     let message = message.unwrap_or_else(|| format!("imported from agent {uid}"));
-    made(&context, &caller, "config.import", name, None, Some(message), accepted(&context, &caller, taken)?)
-        .await
+    create_config(
+        &context,
+        &caller,
+        "config.import",
+        name,
+        None,
+        Some(message),
+        validate_files(&context, &caller, imported)?,
+    )
+    .await
 }
 
-async fn made(
+async fn create_config(
     context: &Context,
     caller: &Caller,
     action: &'static str,
@@ -147,7 +154,7 @@ pub(super) async fn show(
     PathPart(name): PathPart,
 ) -> Result<Response, ApiError> {
     let row = find(&context, &name).await?;
-    let (_, files) = numbered(&context, &row, row.latest.number).await?;
+    let (_, files) = load_revision(&context, &row, row.latest.number).await?;
     let mut detail = config_json::detail(&row, &files);
     mask_for(&caller, &mut detail.files);
     caller.mask_hash(&context.sealer, &mut detail.hash);
@@ -169,10 +176,10 @@ pub(super) async fn change(
     only_config(&name)?;
     let description = text(&context, "description", patch.description)?;
     let entry = caller.entry("config.describe", format!("config/{name}"));
-    let changed = context.store.describe_config(&name, description, version.0, entry).await?;
-    let row = done(changed, &name)?;
+    let changed = context.store.set_config_description(&name, description, version.0, entry).await?;
+    let row = into_result(changed, &name)?;
     context.hub.configs_changed([name.clone()]);
-    let (_, files) = numbered(&context, &row, row.latest.number).await?;
+    let (_, files) = load_revision(&context, &row, row.latest.number).await?;
     Ok(Tagged(row.version, Json(config_json::detail(&row, &files))).into_response())
 }
 
@@ -189,7 +196,7 @@ pub(super) async fn remove(
     caller.require(Role::Operator)?;
     only_config(&name)?;
     let entry = caller.entry("config.delete", format!("config/{name}"));
-    done(context.store.delete_config(&name, version.0, entry).await?, &name)?;
+    into_result(context.store.delete_config(&name, version.0, entry).await?, &name)?;
     context.hub.configs_changed([name]);
     Ok(StatusCode::NO_CONTENT)
 }
@@ -231,18 +238,18 @@ pub(super) async fn add_revision(
     caller.require(Role::Operator)?;
     only_config(&name)?;
     let NewRevision { message, files, based_on } = new;
-    let files = accepted(&context, &caller, files)?;
+    let files = validate_files(&context, &caller, files)?;
     let new = revision(&caller, text(&context, "message", message)?, &files);
     let entry = caller.entry("config.revise", format!("config/{name}"));
     let added = context
         .store
-        .add_revision(&name, Seen { revision: based_on, versions }, new, entry)
+        .add_revision(&name, RevisionBase { revision: based_on, versions }, new, entry)
         .await?
         .ok_or_else(|| unknown(&name))?;
     let (status, row) = match added {
-        Added::Revision(row) => (StatusCode::CREATED, row),
-        Added::Unchanged(row) => (StatusCode::OK, row),
-        Added::Outdated(latest) => {
+        AddRevisionOutcome::Revision(row) => (StatusCode::CREATED, row),
+        AddRevisionOutcome::Unchanged(row) => (StatusCode::OK, row),
+        AddRevisionOutcome::Outdated(latest) => {
             let number = latest.number;
             return Err(ApiError::outdated(format!(
                 "revision {number} of {name} was created concurrently by {}; review it and base your \
@@ -266,7 +273,7 @@ pub(super) async fn show_revision(
     PathParts((name, number)): PathParts<(String, u32)>,
 ) -> Result<Json<Revision>, ApiError> {
     let row = find(&context, &name).await?;
-    let (row, files) = numbered(&context, &row, number).await?;
+    let (row, files) = load_revision(&context, &row, number).await?;
     let mut revision = config_json::revision(&name, row, &files);
     mask_for(&caller, &mut revision.files);
     caller.mask_hash(&context.sealer, &mut revision.hash);
@@ -284,15 +291,17 @@ pub(super) async fn diff_revisions(
     parameters: Parameters,
 ) -> Result<Json<Diff>, ApiError> {
     let parameters = parameters.only(&["from", "to"])?;
-    let number = |which| parameters.parse(which, "a revision number", |text| text.parse::<u32>().ok());
+    let number =
+        |parameter| parameters.parse(parameter, "a revision number", |text| text.parse::<u32>().ok());
     let row = find(&context, &name).await?;
     let to = number("to")?.unwrap_or(row.latest.number);
     let from = number("from")?.unwrap_or_else(|| to.saturating_sub(1).max(1));
-    let ((_, from), (_, to)) = (numbered(&context, &row, from).await?, numbered(&context, &row, to).await?);
-    Ok(Json(config_json::diff(aside(move || diff(&from, &to)).await?)))
+    let ((_, from), (_, to)) =
+        (load_revision(&context, &row, from).await?, load_revision(&context, &row, to).await?);
+    Ok(Json(config_json::diff(run_blocking(move || diff(&from, &to)).await?)))
 }
 
-/// Who may not write configurations has no use for the secrets in them.
+/// Masks secrets for callers who cannot edit configurations.
 fn mask_for(caller: &Caller, files: &mut [File]) {
     if caller.role() < Role::Operator {
         files.iter_mut().for_each(|file| file.body = redact_file(&file.content_type, &file.body).text);
@@ -304,8 +313,8 @@ pub(super) async fn find(context: &Context, name: &str) -> Result<ConfigRow, Api
     row.filter(|row| !matches!(row.slot, model::Slot::Package(_))).ok_or_else(|| unknown(name))
 }
 
-/// A revision of a configuration by its number.
-pub(super) async fn numbered(
+/// Loads a configuration's revision by number.
+pub(super) async fn load_revision(
     context: &Context,
     row: &ConfigRow,
     number: u32,
@@ -321,14 +330,14 @@ pub(super) fn unknown(name: &str) -> ApiError {
     ApiError::not_found(format!("there is no configuration {name:?}"))
 }
 
-fn done(changed: Changed<ConfigRow>, name: &str) -> Result<ConfigRow, ApiError> {
+fn into_result(changed: ChangeOutcome<ConfigRow>, name: &str) -> Result<ConfigRow, ApiError> {
     match changed {
-        Changed::Done(row) => Ok(row),
-        Changed::Meanwhile => {
+        ChangeOutcome::Done(row) => Ok(row),
+        ChangeOutcome::Conflict => {
             Err(ApiError::changed("the configuration was modified concurrently; reload it and retry"))
         }
-        Changed::Unknown => Err(unknown(name)),
-        Changed::InUse(uses) => Err(ApiError::conflict(format!(
+        ChangeOutcome::Unknown => Err(unknown(name)),
+        ChangeOutcome::InUse(uses) => Err(ApiError::conflict(format!(
             "the configuration is used by {uses} assignments, overrides or agents that a rollout can return to it; \
              remove the assignments and overrides first"
         ))),
@@ -368,11 +377,11 @@ pub(crate) fn config_name(name: String) -> Result<String, ApiError> {
     }
 }
 
-/// A text for people, secrets masked; it may have lines.
+/// Validates free text, which may span several lines, and masks secrets in it.
 fn text(context: &Context, field: &'static str, text: Option<String>) -> Result<String, ApiError> {
     let text = text.unwrap_or_default().trim().to_owned();
-    let is_odd = |c: char| model::name::is_unseen(c) && c != '\n';
-    if text.chars().count() > MAX_TEXT || text.chars().any(is_odd) {
+    let is_invisible = |c: char| model::name::is_invisible(c) && c != '\n';
+    if text.chars().count() > MAX_TEXT || text.chars().any(is_invisible) {
         let detail = format!("{field} must be at most {MAX_TEXT} printable characters");
         return Err(ApiError::unprocessable(Some(field.to_owned()), detail));
     }

@@ -1,4 +1,4 @@
-//! Files that are not kept: checked before they are, and told apart. Also what makes files fit to be kept.
+//! Validates and diffs unsaved files. Also holds the checks that files must pass before they are saved.
 
 use agent_config::bridge::resource::normalize;
 use agent_config::{ConfigFile, ConfigFiles, check, diff};
@@ -13,7 +13,7 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::LargeBody;
 
 use super::config_json::{self, problem};
-use super::configs::{config_name, find, numbered, unknown};
+use super::configs::{config_name, find, load_revision, unknown};
 use super::scope;
 use crate::configs::Plan;
 use crate::context::Context;
@@ -30,15 +30,15 @@ pub(super) async fn check_draft(
     let plan = context.configs.plan();
     config.iter().try_for_each(|name| scope::require_name(&caller, name))?;
     check_secrets(&context, &caller, &sent)?;
-    let look = move || match files(sent) {
+    let validate = move || match files(sent) {
         Ok(files) => (problems(&plan, &files), Some(files)),
         Err(error) => (vec![problem((&error).into())], None),
     };
-    let (mut problems, files) = aside(look).await?;
+    let (mut problems, files) = run_blocking(validate).await?;
     let valid = problems.iter().all(|one| one.severity != "error");
     let (outcome, revision) = match (config, files.filter(|_| valid)) {
         (Some(name), Some(files)) => {
-            let (outcome, revision) = saving(&context, &caller, &name, files, &mut problems).await?;
+            let (outcome, revision) = save_outcome(&context, &caller, &name, files, &mut problems).await?;
             (Some(outcome.into()), Some(revision))
         }
         _ => (None, None),
@@ -46,8 +46,8 @@ pub(super) async fn check_draft(
     Ok(Json(Check { valid, problems, outcome, revision }))
 }
 
-/// What saving these files would do, and the number of the latest revision then.
-async fn saving(
+/// Returns the outcome of saving these files and the resulting latest revision number.
+async fn save_outcome(
     context: &Context,
     caller: &Caller,
     name: &str,
@@ -58,10 +58,10 @@ async fn saving(
         config_name(name.to_owned())?;
         return Ok((SaveOutcome::Created, 1));
     };
-    let (role, stored) = (caller.role(), numbered(context, &row, row.latest.number).await?.1);
-    let (same, is_masked) = aside(move || {
-        let seen = visible(role, stored.clone());
-        (seen.hash() == visible(role, files).hash(), seen.hash() != stored.hash())
+    let (role, stored) = (caller.role(), load_revision(context, &row, row.latest.number).await?.1);
+    let (same, is_masked) = run_blocking(move || {
+        let redacted = visible(role, stored.clone());
+        (redacted.hash() == visible(role, files).hash(), redacted.hash() != stored.hash())
     })
     .await?;
     if same && is_masked {
@@ -94,13 +94,14 @@ pub(super) async fn diff_drafts(
     caller: Caller,
     LargeBody(DraftDiff { from, config, revision, to }): LargeBody<DraftDiff>,
 ) -> Result<Json<Diff>, ApiError> {
-    let read = |draft: Draft| files(draft.files).map_err(|error| refused(vec![problem((&error).into())]));
+    let read =
+        |draft: Draft| files(draft.files).map_err(|error| validation_error(vec![problem((&error).into())]));
     let from = match (from, config) {
         (Some(draft), None) => read(draft)?,
-        (None, Some(name)) if !caller.sees_config(&name) => return Err(unknown(&name)),
+        (None, Some(name)) if !caller.can_access_config(&name) => return Err(unknown(&name)),
         (None, Some(name)) => {
             let row = find(&context, &name).await?;
-            numbered(&context, &row, revision.unwrap_or(row.latest.number)).await?.1
+            load_revision(&context, &row, revision.unwrap_or(row.latest.number)).await?.1
         }
         _ => {
             let detail = "specify either from with files, or config";
@@ -108,11 +109,11 @@ pub(super) async fn diff_drafts(
         }
     };
     let (to, role) = (read(to)?, caller.role());
-    Ok(Json(config_json::diff(aside(move || diff(&visible(role, from), &visible(role, to))).await?)))
+    Ok(Json(config_json::diff(run_blocking(move || diff(&visible(role, from), &visible(role, to))).await?)))
 }
 
-/// Work that may take some milliseconds, not on a thread that answers others.
-pub(super) async fn aside<T: Send + 'static>(
+/// Runs work that may take several milliseconds on the blocking pool, off the threads that serve requests.
+pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     tokio::task::spawn_blocking(work).await.map_err(|error| ApiError::internal(&error))
@@ -132,7 +133,8 @@ fn problems(plan: &Plan, files: &ConfigFiles) -> Vec<ConfigProblem> {
     found.into_iter().map(problem).collect()
 }
 
-/// Refuses files that reference a secret outside the caller's scope. It comes before the check that says which exist.
+/// Rejects files that reference a secret outside the caller's scope. Runs before the check that reveals which secrets
+/// exist.
 pub(crate) fn check_secrets(context: &Context, caller: &Caller, new: &[NewFile]) -> Result<(), ApiError> {
     if caller.scope().is_none() {
         return Ok(());
@@ -144,22 +146,22 @@ pub(crate) fn check_secrets(context: &Context, caller: &Caller, new: &[NewFile])
     forms.iter().flatten().try_for_each(|files| scope::check_secrets(caller, &context.configs.plan(), files))
 }
 
-/// Files without an error in them.
-pub(super) fn accepted(
+/// Validates files, failing if they have any error.
+pub(super) fn validate_files(
     context: &Context,
     caller: &Caller,
     new: Vec<NewFile>,
 ) -> Result<ConfigFiles, ApiError> {
     check_secrets(context, caller, &new)?;
-    let files = files(new).map_err(|error| refused(vec![problem((&error).into())]))?;
+    let files = files(new).map_err(|error| validation_error(vec![problem((&error).into())]))?;
     let problems = problems(&context.configs.plan(), &files);
     match problems.iter().any(|one| one.severity == Severity::Error.as_str()) {
-        true => Err(refused(problems)),
+        true => Err(validation_error(problems)),
         false => Ok(files),
     }
 }
 
-fn refused(problems: Vec<ConfigProblem>) -> ApiError {
+fn validation_error(problems: Vec<ConfigProblem>) -> ApiError {
     let first = problems.iter().find(|one| one.severity == Severity::Error.as_str());
     let detail = first.map_or_else(String::new, |one| match one.line {
         0 => format!("{}: {}", one.file, one.message),

@@ -1,4 +1,4 @@
-//! Previews of pinning an agent and of clearing an assignment. That of an assignment itself is in `reach`.
+//! Previews of pinning an agent and of clearing an assignment. Assignment previews are in `reach`.
 
 use api::assignments::NewOverride;
 use api::impact::Impact;
@@ -9,12 +9,12 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathPart};
 
 use super::assignments::{find, revision_of};
-use super::overrides::known_agent;
+use super::overrides::require_agent;
 use crate::configs::impact::Planned;
 use crate::context::Context;
 
-/// Stopped Collectors that are named.
-const NAMED: u32 = 100;
+/// Maximum number of stopped Collectors listed.
+const MAX_LISTED: u32 = 100;
 
 /// Previews what deleting an assignment with `clear` would delete or stop. Changes nothing.
 #[utoipa::path(get, path = "/assignments/{id}/clear-preview", operation_id = "preview_clear", tag = "assignments",
@@ -26,7 +26,7 @@ pub(super) async fn of_clear(
     PathPart(id): PathPart,
 ) -> Result<Json<Impact>, ApiError> {
     let plan = context.configs.plan();
-    Ok(Json(context.configs.clear_impact(find(&plan, &id)?, NAMED).await?))
+    Ok(Json(context.configs.clear_impact(find(&plan, &id)?, MAX_LISTED).await?))
 }
 
 /// Previews what pinning an agent to a revision would delete, stop or withhold. Changes nothing.
@@ -40,8 +40,8 @@ pub(super) async fn of_pin(
     Body(NewOverride { config, revision }): Body<NewOverride>,
 ) -> Result<Json<Impact>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
-    known_agent(&context, uid).await?;
+    require_agent(&context, uid).await?;
     super::configs::only_config(&config)?;
     let (row, _) = revision_of(&context, &caller, &config, revision).await?;
-    Ok(Json(context.configs.impact(Planned::Pin(uid), &row, NAMED).await?.0))
+    Ok(Json(context.configs.impact(Planned::Pin(uid), &row, MAX_LISTED).await?.0))
 }

@@ -1,4 +1,4 @@
-//! Overrides: single agents that are pinned to a revision, whatever assignments say.
+//! Overrides: pins of single agents to a revision, which take precedence over assignments.
 
 use api::assignments::{NewOverride, Override as OverrideJson};
 use axum::Json;
@@ -29,7 +29,7 @@ pub(super) async fn pin(
 ) -> Result<Json<OverrideJson>, ApiError> {
     caller.require(Role::Operator)?;
     let uid = crate::context::instance_uid(&uid)?;
-    known_agent(&context, uid).await?;
+    require_agent(&context, uid).await?;
     super::configs::only_config(&config)?;
     let (row, _) = revision_of(&context, &caller, &config, revision).await?;
     let number = row.number;
@@ -64,7 +64,7 @@ pub(super) async fn unpin(
     }
 }
 
-pub(super) async fn known_agent(context: &Context, uid: InstanceUid) -> Result<(), ApiError> {
+pub(super) async fn require_agent(context: &Context, uid: InstanceUid) -> Result<(), ApiError> {
     let binding = context.store.agent_binding(uid).await?;
     binding.map(drop).ok_or_else(|| ApiError::not_found(format!("there is no agent {uid}")))
 }

@@ -12,9 +12,9 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Parameters, PathPart};
 
-use super::configs::{find, numbered};
-use super::drafts::aside;
-use crate::configs::placed::fit_for_people;
+use super::configs::{find, load_revision};
+use super::drafts::run_blocking;
+use crate::configs::placed::sanitize_text;
 use crate::context::Context;
 use crate::telemetry::Window;
 
@@ -38,7 +38,7 @@ pub(super) async fn of_agent(
         let window = context.configs.telemetry.read(uid, Window::clone);
         json(&pipelines, health.as_ref(), window.as_ref())
     };
-    Ok(Json(aside(draw).await?))
+    Ok(Json(run_blocking(draw).await?))
 }
 
 /// Shows the pipelines of a revision, marked with what it changes.
@@ -54,15 +54,16 @@ pub(super) async fn of_revision(
     parameters: Parameters,
 ) -> Result<Json<PipelineGraph>, ApiError> {
     let parameters = parameters.only(&["revision", "from"])?;
-    let number = |which| parameters.parse(which, "a revision number", |text| text.parse::<u32>().ok());
+    let number =
+        |parameter| parameters.parse(parameter, "a revision number", |text| text.parse::<u32>().ok());
     let row = find(&context, &name).await?;
     let revision = number("revision")?.unwrap_or(row.latest.number);
-    let (_, files) = numbered(&context, &row, revision).await?;
+    let (_, files) = load_revision(&context, &row, revision).await?;
     let before = match number("from")?.unwrap_or(revision.saturating_sub(1)) {
         0 => None,
-        from => Some(numbered(&context, &row, from).await?.1),
+        from => Some(load_revision(&context, &row, from).await?.1),
     };
-    Ok(Json(aside(move || json(&graph::of_revision(&files, before.as_ref()), None, None)).await?))
+    Ok(Json(run_blocking(move || json(&graph::of_revision(&files, before.as_ref()), None, None)).await?))
 }
 
 fn json(
@@ -70,7 +71,7 @@ fn json(
     health: Option<&ComponentHealth>,
     window: Option<&Window>,
 ) -> PipelineGraph {
-    let word = |mark: Option<Mark>| mark.map(|mark| mark.as_str().to_owned());
+    let mark_name = |mark: Option<Mark>| mark.map(|mark| mark.as_str().to_owned());
     let pipeline = |one: &graph::Pipeline| {
         let signal = one.name.split('/').next().unwrap_or_default();
         // A Bridge reports the health of each resource, and nothing about its components.
@@ -81,7 +82,7 @@ fn json(
         let node = |Component { id, area, mark }: &Component| PipelineNode {
             id: id.clone(),
             kind: area.as_str().to_owned(),
-            change: word(*mark),
+            change: mark_name(*mark),
             health: child(health, area.as_str(), id).map(health_json),
             throughput: window
                 .filter(|_| *area != Area::Connector)
@@ -92,7 +93,7 @@ fn json(
         Pipeline {
             name: one.resource.as_ref().map_or_else(|| one.name.clone(), |it| format!("{it}: {}", one.name)),
             signal: signal.to_owned(),
-            change: word(one.mark),
+            change: mark_name(one.mark),
             health: health.map(health_json),
             receivers,
             processors,
@@ -105,7 +106,7 @@ fn json(
     }
 }
 
-/// The Collector names the parts of its health `pipeline:traces` and `receiver:otlp`.
+/// Looks up a health component. The Collector names them like `pipeline:traces` and `receiver:otlp`.
 fn child<'h>(health: Option<&'h ComponentHealth>, kind: &str, id: &str) -> Option<&'h ComponentHealth> {
     health?.component_health_map.get(&format!("{kind}:{id}"))
 }
@@ -113,7 +114,7 @@ fn child<'h>(health: Option<&'h ComponentHealth>, kind: &str, id: &str) -> Optio
 fn health_json(health: &ComponentHealth) -> PipelineHealth {
     PipelineHealth {
         healthy: health.healthy,
-        status: fit_for_people(&health.status),
-        error: (!health.last_error.is_empty()).then(|| fit_for_people(&health.last_error)),
+        status: sanitize_text(&health.status),
+        error: (!health.last_error.is_empty()).then(|| sanitize_text(&health.last_error)),
     }
 }

@@ -1,4 +1,4 @@
-//! Whom an assignment reaches: its agents as they are, and a preview of those that it would have.
+//! Routes that list an assignment's agents and preview the agents that it would match.
 
 use api::assignments::{
     AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Preview, PreviewAgent,
@@ -55,7 +55,7 @@ pub(super) async fn agents(
     let mut page = context.fleet.list(query).await?;
     if found.slot != Slot::Config {
         let uids = page.items.iter().filter_map(|agent| agent.instance_uid.parse().ok()).collect();
-        let mut places = context.store.slot_places(found.slot, uids).await?;
+        let mut places = context.store.slot_placements(found.slot, uids).await?;
         for agent in &mut page.items {
             let place = agent.instance_uid.parse().ok().and_then(|uid| places.remove(&uid));
             let state = place.and_then(|place| agent_assignment(&plan, &place));
@@ -96,53 +96,55 @@ pub(super) async fn preview(
         batch_percent,
         assignment,
         limit,
-        strategy: asked,
+        strategy: requested,
     } = request;
     let (row, slot) = revision_of(&context, &caller, &config, revision).await?;
     let plan = context.configs.plan();
-    let like = find_visible(&context, &caller, &plan, assignment.as_deref()).await?;
-    let slot = like.map(|one| one.slot).filter(|it| *it == Slot::Layer(row.config)).unwrap_or(slot);
-    let (percent, asked) = (percent(batch_percent)?, strategy::parse(asked)?);
-    let (percent, how) = match like {
-        Some(one) => strategy::inherit(&plan, (one, &row), percent, asked),
-        None => (percent.unwrap_or(DEFAULT_BATCH_PERCENT), asked),
+    let existing = find_visible(&context, &caller, &plan, assignment.as_deref()).await?;
+    let slot = existing.map(|one| one.slot).filter(|it| *it == Slot::Layer(row.config)).unwrap_or(slot);
+    let (percent, requested) = (percent(batch_percent)?, strategy::parse(requested)?);
+    let (percent, effective_strategy) = match existing {
+        Some(one) => strategy::inherit(&plan, (one, &row), percent, requested),
+        None => (percent.unwrap_or(DEFAULT_BATCH_PERCENT), requested),
     };
-    let priority = priority.or(like.map(|one| one.priority)).unwrap_or(0);
+    let priority = priority.or(existing.map(|one| one.priority)).unwrap_or(0);
     let limit = limit.unwrap_or(100).clamp(1, 500);
     let selector = selector(&caller, &text)?;
     crate::context::check_selector(&caller, &selector)?;
-    let proposal = Proposal { id: like.map(|one| one.id), slot, selector: &selector, priority };
+    let proposal = Proposal { id: existing.map(|one| one.id), slot, selector: &selector, priority };
     let mut found = context.configs.preview(proposal, row.id, limit).await?;
     let (impact, refused) = match slot.is_config() {
         true => context.configs.impact(Planned::Assignment(proposal), &row, limit).await?,
         false => (Impact::default(), Refused::new()),
     };
-    let places = context.store.slot_places(slot, refused.keys().copied().collect()).await?;
+    let places = context.store.slot_placements(slot, refused.keys().copied().collect()).await?;
     for (agent, _) in refused.values() {
         let count = match agent.connected {
-            _ if places.get(&agent.uid).is_some_and(|it| it.revision == Some(row.id)) => &mut found.has,
-            true => &mut found.gets,
+            _ if places.get(&agent.uid).is_some_and(|it| it.revision == Some(row.id)) => {
+                &mut found.already_applied
+            }
+            true => &mut found.would_apply,
             false => &mut found.offline,
         };
         *count = count.saturating_sub(1);
         found.not_configurable += 1;
     }
-    let canaries = match how.canary().map(Selector::parse) {
+    let canaries = match effective_strategy.canary().map(Selector::parse) {
         Some(Ok(canary)) => {
             crate::context::check_selector(&caller, &canary)?;
             let both = Selector::try_new([selector.requirements(), canary.requirements()].concat());
             let both = both.map_err(|error| {
                 ApiError::unprocessable(Some("strategy.canary".into()), error.to_string())
             })?;
-            context.configs.preview(Proposal { selector: &both, ..proposal }, row.id, 1).await?.gets
+            context.configs.preview(Proposal { selector: &both, ..proposal }, row.id, 1).await?.would_apply
         }
         _ => 0,
     };
-    let stages = how.stage_sizes(percent, found.gets, canaries);
+    let stages = effective_strategy.stage_sizes(percent, found.would_apply, canaries);
     let preview = Preview {
         matched: found.matched,
-        gets: found.gets,
-        changes: found.gets,
+        gets: found.would_apply,
+        changes: found.would_apply,
         offline: found.offline,
         incapable: found.not_configurable,
         outranked: found.outranked,
@@ -152,13 +154,17 @@ pub(super) async fn preview(
         agents: found.agents.into_iter().map(|agent| preview_agent(&plan, slot, agent, &refused)).collect(),
     };
     let missing_components = missing_components::find(&context.configs, proposal, row.id, limit).await?;
-    let mut answer = ImpactPreview::default();
-    answer.impact = impact;
+    let mut response = ImpactPreview::default();
+    response.impact = impact;
     let coverage = context.configs.coverage(&context.server, proposal, row.id).await?;
-    answer.gates = Some(strategy::gates(coverage, slot, &how, percent));
-    answer.checked =
-        CheckedPreview { preview, missing_components, stages, strategy: strategy::in_effect(&how, percent) };
-    Ok(Json(answer))
+    response.gates = Some(strategy::gates(coverage, slot, &effective_strategy, percent));
+    response.checked = CheckedPreview {
+        preview,
+        missing_components,
+        stages,
+        strategy: strategy::in_effect(&effective_strategy, percent),
+    };
+    Ok(Json(response))
 }
 
 async fn find_visible<'p>(
@@ -174,18 +180,20 @@ async fn find_visible<'p>(
 }
 
 fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent, refused: &Refused) -> PreviewAgent {
-    let said = |text: String| (!text.is_empty()).then_some(text);
+    let non_empty = |text: String| (!text.is_empty()).then_some(text);
     let (outcome, reason) = match agent.outcome {
         _ if refused.contains_key(&agent.uid) => {
             (PreviewEffect::NotConfigurable, refused.get(&agent.uid).map(|(_, reason)| reason.clone()))
         }
-        PreviewOutcome::Gets => (PreviewEffect::Gets, None),
-        PreviewOutcome::Has => (PreviewEffect::HasIt, None),
+        PreviewOutcome::WouldApply => (PreviewEffect::Gets, None),
+        PreviewOutcome::AlreadyApplied => (PreviewEffect::HasIt, None),
         PreviewOutcome::Offline => (PreviewEffect::Offline, Some("receives it on reconnect".to_owned())),
         PreviewOutcome::NotConfigurable if slot.accepted_by(agent.capabilities) => {
             (PreviewEffect::NotConfigurable, Some("no build for its os.type and host.arch".to_owned()))
         }
-        PreviewOutcome::NotConfigurable => (PreviewEffect::NotConfigurable, Some(slot.refusal().to_owned())),
+        PreviewOutcome::NotConfigurable => {
+            (PreviewEffect::NotConfigurable, Some(slot.unsupported_message().to_owned()))
+        }
         PreviewOutcome::Unapproved => {
             (PreviewEffect::NotConfigurable, Some("the agent is not approved".to_owned()))
         }
@@ -194,17 +202,17 @@ fn preview_agent(plan: &Plan, slot: Slot, agent: store::PreviewAgent, refused: &
             (PreviewEffect::Outranked, Some(format!("assignment {id} takes precedence")))
         }
     };
-    let state = agent.now.as_ref().map(|place| place.state.as_str().to_owned());
-    let now = agent.now.and_then(|place| place.revision).and_then(|id| plan.revision(id));
+    let state = agent.current.as_ref().map(|place| place.state.as_str().to_owned());
+    let current = agent.current.and_then(|place| place.revision).and_then(|id| plan.revision(id));
     PreviewAgent {
         instance_uid: agent.uid.to_string(),
-        name: said(agent.name),
-        host: said(agent.host),
+        name: non_empty(agent.name),
+        host: non_empty(agent.host),
         connection: if agent.connected { ConnectionState::Connected } else { ConnectionState::Disconnected }
             .into(),
         outcome: outcome.into(),
         reason,
-        now: now.map(|known| RevisionRef { config: known.config.clone(), revision: known.number }),
+        now: current.map(|known| RevisionRef { config: known.config.clone(), revision: known.number }),
         state,
     }
 }
@@ -219,14 +227,14 @@ pub(super) async fn of_agent(
     PathPart(uid): PathPart,
 ) -> Result<Json<AgentAssignmentList>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
-    super::overrides::known_agent(&context, uid).await?;
+    super::overrides::require_agent(&context, uid).await?;
     let (places, plan) = (context.store.agent_slots(uid).await?, context.configs.plan());
     Ok(Json(AgentAssignmentList {
         items: places.iter().filter_map(|place| agent_assignment(&plan, place)).collect(),
     }))
 }
 
-fn agent_assignment(plan: &Plan, place: &model::Place) -> Option<AgentAssignment> {
+fn agent_assignment(plan: &Plan, place: &model::ConfigPlacement) -> Option<AgentAssignment> {
     let assignment = plan.assignment(place.assignment?)?;
     let released = place.revision.and_then(|id| plan.revision(id));
     Some(AgentAssignment {

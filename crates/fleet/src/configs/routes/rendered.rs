@@ -1,4 +1,4 @@
-//! What one agent gets, and from which layer.
+//! An agent's rendered configuration and the layers that it comes from.
 
 use api::layers::RenderedConfig;
 use axum::Json;
@@ -7,8 +7,8 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::PathPart;
 
-use super::drafts::aside;
-use super::overrides::known_agent;
+use super::drafts::run_blocking;
+use super::overrides::require_agent;
 use crate::context::Context;
 
 /// Shows the files that an agent is offered, with the base, layers and variables that they are made of.
@@ -21,13 +21,13 @@ pub(super) async fn of_agent(
     PathPart(uid): PathPart,
 ) -> Result<Json<RenderedConfig>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
-    known_agent(&context, uid).await?;
+    require_agent(&context, uid).await?;
     let Some(agent) = context.configs.stored_agent(uid).await? else {
-        let mut nothing = RenderedConfig::default();
-        nothing.withheld =
+        let mut empty = RenderedConfig::default();
+        empty.withheld =
             Some("the agent is not approved, or does not accept remote configuration".to_owned());
-        return Ok(Json(nothing));
+        return Ok(Json(empty));
     };
     let plan = context.configs.plan();
-    Ok(Json(aside(move || agent.describe(&plan)).await?))
+    Ok(Json(run_blocking(move || agent.describe(&plan)).await?))
 }

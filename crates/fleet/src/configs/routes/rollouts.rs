@@ -1,4 +1,4 @@
-//! The verbs of a rollout: stopped, resumed, approved and ended by an operator; and its timeline.
+//! Routes to pause, resume, approve and abort a rollout, and to show its timeline.
 
 use api::assignments::{AssignmentStatus as AssignmentJson, Reason, RolloutPoint, RolloutTimeline};
 use axum::Json;
@@ -12,10 +12,10 @@ use server_base::http::request::{Body, PathPart};
 use server_base::http::version::IfMatch;
 use store::assignments::RolloutSample;
 
-use super::assignments::{answer, assignment_id, find};
+use super::assignments::{assignment_id, find, respond};
 use crate::context::Context;
 
-/// The longest reason, in characters.
+/// Maximum length of a reason, in characters.
 const MAX_REASON: usize = 500;
 
 /// Pauses a rollout. Requires the operator role.
@@ -33,7 +33,7 @@ pub(super) async fn pause(
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.pause", format!("assignment/{id}")));
     let text = reason_text(&context, reason, || format!("paused by {}", caller.name()))?;
     let paused = context.configs.pause(&context.server, id, version.0, text, entry).await?;
-    answer(&context, paused).await
+    respond(&context, paused).await
 }
 
 /// Resumes a paused rollout, ignoring the failures seen so far. Requires the operator role.
@@ -49,7 +49,7 @@ pub(super) async fn resume(
     caller.require(Role::Operator)?;
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.resume", format!("assignment/{id}")));
     let resumed = context.configs.resume(&context.server, id, version.0, entry).await?;
-    answer(&context, resumed).await
+    respond(&context, resumed).await
 }
 
 /// Aborts a rollout. Agents that have the new revision keep it; no others get it. Requires the operator
@@ -68,7 +68,7 @@ pub(super) async fn abort(
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.abort", format!("assignment/{id}")));
     let text = reason_text(&context, reason, || format!("aborted by {}", caller.name()))?;
     let aborted = context.configs.abort(&context.server, id, version.0, text, entry).await?;
-    answer(&context, aborted).await
+    respond(&context, aborted).await
 }
 
 /// Approves the next stage of a rollout that awaits approval. Requires the operator role.
@@ -84,10 +84,10 @@ pub(super) async fn approve(
     caller.require(Role::Operator)?;
     let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.approve", format!("assignment/{id}")));
     let approved = context.configs.approve(&context.server, id, version.0, entry).await?;
-    answer(&context, approved).await
+    respond(&context, approved).await
 }
 
-/// Shows the course of the current or last rollout.
+/// Shows the timeline of the current or last rollout.
 #[utoipa::path(get, path = "/assignments/{id}/timeline", operation_id = "show_rollout_timeline", tag = "assignments",
     params(("id" = String, Path, description = "The assignment's id.")),
     responses((status = OK, description = "The samples.", body = RolloutTimeline)))]
@@ -116,11 +116,11 @@ pub(super) async fn timeline(
 fn reason_text(
     context: &Context,
     reason: Reason,
-    otherwise: impl FnOnce() -> String,
+    default: impl FnOnce() -> String,
 ) -> Result<String, ApiError> {
     let text = reason.reason.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
-    let Some(text) = text else { return Ok(otherwise()) };
-    if text.chars().count() > MAX_REASON || model::name::seen(&text).is_err() {
+    let Some(text) = text else { return Ok(default()) };
+    if text.chars().count() > MAX_REASON || model::name::check_visible(&text).is_err() {
         let detail = format!("the reason must be one line of at most {MAX_REASON} printable characters");
         return Err(ApiError::unprocessable(Some("reason".to_owned()), detail));
     }

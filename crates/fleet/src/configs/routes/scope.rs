@@ -1,4 +1,4 @@
-//! Keeps the selectors, secrets and labels of a caller that has a scope from leading into another scope.
+//! Prevents a scoped caller's selectors, secrets and labels from reaching into another scope.
 
 use std::collections::BTreeSet;
 
@@ -17,21 +17,21 @@ use crate::configs::{Configs, Plan};
 /// Narrows an assignment's selector to the caller's agents.
 pub(crate) fn confine(caller: &Caller, selector: Selector) -> Result<Selector, ApiError> {
     let Some(scope) = caller.scope() else { return Ok(selector) };
-    scope.confine(&selector).ok_or_else(|| outside(scope, "the selector must name"))
+    scope.confine(&selector).ok_or_else(|| outside_scope(scope, "the selector must name"))
 }
 
-/// The refusal of something that lacks the labels of the scope's agents.
-pub(crate) fn outside(scope: &Scope, what: &str) -> ApiError {
+/// Returns the error for a selector or agent that lacks the scope's labels.
+pub(crate) fn outside_scope(scope: &Scope, subject: &str) -> ApiError {
     let sets: Vec<_> = scope.agents.iter().map(ToString::to_string).collect();
     ApiError::forbidden(match sets.is_empty() {
         true => "your scope has no agents; ask an admin to add a selector to it".to_owned(),
-        false => format!("{what} the labels of your scope: {}", sets.join(" or ")),
+        false => format!("{subject} the labels of your scope: {}", sets.join(" or ")),
     })
 }
 
-/// Refuses a new configuration or secret whose name is outside the caller's scope.
+/// Rejects a new configuration or secret whose name is outside the caller's scope.
 pub(crate) fn require_name(caller: &Caller, name: &str) -> Result<(), ApiError> {
-    if caller.sees_config(name) {
+    if caller.can_access_config(name) {
         return Ok(());
     }
     let name: String = name.chars().take(64).collect();
@@ -40,10 +40,10 @@ pub(crate) fn require_name(caller: &Caller, name: &str) -> Result<(), ApiError> 
     )))
 }
 
-/// Refuses files that could get a secret from outside the caller's scope.
+/// Rejects files that could read a secret from outside the caller's scope.
 pub(crate) fn check_secrets(caller: &Caller, plan: &Plan, files: &ConfigFiles) -> Result<(), ApiError> {
     let Some(scope) = caller.scope() else { return Ok(()) };
-    // Merging writes YAML anew, which turns an escaped reference into a real one.
+    // Merging re-serialises the YAML, which turns an escaped reference into a real one.
     let base =
         ConfigFiles::try_new([ConfigFile::new("base.yaml", None, "receivers: {}\nservice: {}\n")]).ok();
     let merged = base.and_then(|base| compose(&[&base, files]).ok()?.files);
@@ -65,14 +65,14 @@ pub(crate) fn check_secrets(caller: &Caller, plan: &Plan, files: &ConfigFiles) -
     selecting_keys(plan, scope)
         .iter()
         .find(|key| values.variables.contains_key(*key))
-        .map_or(Ok(()), |key| Err(selects(key)))
+        .map_or(Ok(()), |key| Err(selecting_key_error(key)))
 }
 
 fn holes(files: &ConfigFiles) -> Vec<Reference> {
-    Template::of(files).iter().flat_map(Template::holes).map(|hole| hole.reference.clone()).collect()
+    Template::of(files).iter().flat_map(Template::placeholders).map(|hole| hole.reference.clone()).collect()
 }
 
-/// The variables, and so the labels, with which assigned revisions choose among secrets outside a scope.
+/// Returns the variables, and thus labels, that assigned revisions use to select secrets outside a scope.
 fn selecting_keys(plan: &Plan, scope: &Scope) -> BTreeSet<String> {
     let templates =
         plan.revisions().filter(|known| known.needs_rendering).filter_map(|known| known.files.as_ref());
@@ -83,28 +83,28 @@ fn selecting_keys(plan: &Plan, scope: &Scope) -> BTreeSet<String> {
     templates.flat_map(holes).filter_map(key).collect()
 }
 
-fn selects(key: &str) -> ApiError {
+fn selecting_key_error(key: &str) -> ApiError {
     ApiError::forbidden(format!(
         "{key} selects a secret outside your scope, so only an operator without a scope can set it"
     ))
 }
 
-/// The labels that others rely on.
-pub(crate) struct Fences<'s> {
+/// Limits on the label changes that a scope may make, since other scopes rely on labels.
+pub(crate) struct LabelConstraints<'s> {
     scope: &'s Scope,
-    /// What other scopes, and assignments outside this one, require of labels.
+    /// Label selectors of other scopes and of assignments outside this scope.
     others: Vec<Selector>,
     keys: BTreeSet<String>,
 }
 
-impl Fences<'_> {
-    /// Refuses a change of an agent's labels that moves it out of the scope or across another one's border.
+impl LabelConstraints<'_> {
+    /// Rejects a label change that moves an agent out of this scope, or into or out of another.
     pub(crate) fn check(&self, before: &Labels, after: &Labels) -> Result<(), ApiError> {
         if !self.scope.allows_agent(after) {
-            return Err(outside(self.scope, "an agent must keep"));
+            return Err(outside_scope(self.scope, "an agent must keep"));
         }
         if let Some(key) = self.keys.iter().find(|key| before.get(*key) != after.get(*key)) {
-            return Err(selects(key));
+            return Err(selecting_key_error(key));
         }
         let none = Attributes::default();
         if self
@@ -121,8 +121,11 @@ impl Fences<'_> {
 }
 
 impl Configs {
-    /// What limits the labels that a scope may set.
-    pub(crate) async fn fences<'s>(&self, scope: &'s Scope) -> Result<Fences<'s>, StoreError> {
+    /// Returns the label constraints for a scope.
+    pub(crate) async fn label_constraints<'s>(
+        &self,
+        scope: &'s Scope,
+    ) -> Result<LabelConstraints<'s>, StoreError> {
         let (scopes, plan) = (self.store.scopes().await?, self.plan());
         let sets = scopes.iter().flat_map(|it| &it.agents).map(|set| set.requirements().collect::<Vec<_>>());
         let assigned = plan.assignments().iter().map(|one| {
@@ -135,10 +138,10 @@ impl Configs {
         });
         let others = sets.chain(assigned).filter_map(|it| Selector::try_new(it).ok());
         let others = others.filter(|it| !scope.allows_selector(it)).collect();
-        Ok(Fences { scope, others, keys: selecting_keys(&plan, scope) })
+        Ok(LabelConstraints { scope, others, keys: selecting_keys(&plan, scope) })
     }
 
-    /// Tells which assignments a caller sees.
+    /// Returns a predicate for the assignments visible to the caller.
     pub(crate) async fn visible(
         &self,
         caller: &Caller,

@@ -1,9 +1,9 @@
-//! Rollout strategies and stages between the API and the model.
+//! Converts rollout strategies and stages between API and model types.
 
 use api::assignments::{GateCoverage, RolloutStage, RolloutStrategy};
 use model::assignment::rollout::{Coverage, Phase, Status};
 use model::assignment::strategy::{MAX_SOAK, MAX_STAGES, Record};
-use model::assignment::{ApprovalState, Given, Strategy};
+use model::assignment::{ApprovalState, SlotContent, Strategy};
 use model::states::StagePhase;
 use model::{Assignment, AssignmentState, Selector, Slot};
 use serde::de::DeserializeOwned;
@@ -17,26 +17,30 @@ fn invalid(field: &str, rule: impl std::fmt::Display) -> ApiError {
     ApiError::unprocessable(Some(format!("strategy.{field}")), format!("strategy.{field}: {rule}"))
 }
 
-fn word<T: DeserializeOwned>(field: &str, text: Option<String>, rule: &str) -> Result<Option<T>, ApiError> {
+fn parse_enum<T: DeserializeOwned>(
+    field: &str,
+    text: Option<String>,
+    rule: &str,
+) -> Result<Option<T>, ApiError> {
     text.map(|text| serde_json::from_value(text.into()).map_err(|_| invalid(field, rule))).transpose()
 }
 
 impl crate::Runtime {
-    /// Checks a configuration's name as the routes do.
+    /// Validates a configuration name with the same rules as the routes.
     pub fn check_config_name(name: &str) -> Result<(), ApiError> {
         super::configs::config_name(name.to_owned()).map(drop)
     }
 
-    /// Checks how an assignment is to roll out as the routes do.
-    pub fn check_rollout(batch_percent: Option<u32>, asked: &RolloutStrategy) -> Result<(), ApiError> {
+    /// Validates rollout settings with the same rules as the routes.
+    pub fn check_rollout(batch_percent: Option<u32>, requested: &RolloutStrategy) -> Result<(), ApiError> {
         super::assignments::percent(batch_percent)?;
-        parse(asked.clone()).map(drop)
+        parse(requested.clone()).map(drop)
     }
 }
 
-/// Validates what a request asks for.
-pub(super) fn parse(asked: RolloutStrategy) -> Result<Strategy, ApiError> {
-    let RolloutStrategy { soak_seconds, later_soak_seconds, telemetry_gate, .. } = asked;
+/// Parses and validates a requested strategy.
+pub(super) fn parse(requested: RolloutStrategy) -> Result<Strategy, ApiError> {
+    let RolloutStrategy { soak_seconds, later_soak_seconds, telemetry_gate, .. } = requested;
     for (field, seconds) in [("soak_seconds", soak_seconds), ("later_soak_seconds", later_soak_seconds)] {
         if seconds.is_some_and(|seconds| seconds > MAX_SOAK.as_secs()) {
             return Err(invalid(field, "must be at most 7 days"));
@@ -47,28 +51,29 @@ pub(super) fn parse(asked: RolloutStrategy) -> Result<Strategy, ApiError> {
             && stages.is_sorted_by(|a, b| a < b)
             && stages.iter().all(|percent| (1..=100).contains(percent))
     };
-    if !asked.stages.as_deref().is_none_or(is_valid) {
+    if !requested.stages.as_deref().is_none_or(is_valid) {
         return Err(invalid("stages", "use up to 20 increasing percentages from 1 to 100, such as 1,10,50"));
     }
-    let canary = asked.canary.map(|text| Selector::parse(&text).map_err(|error| invalid("canary", error)));
+    let canary =
+        requested.canary.map(|text| Selector::parse(&text).map_err(|error| invalid("canary", error)));
     let budget =
-        asked.failure_budget.map(|text| text.parse().map_err(|error| invalid("failure_budget", error)));
+        requested.failure_budget.map(|text| text.parse().map_err(|error| invalid("failure_budget", error)));
     Ok(Strategy {
         soak_seconds,
         later_soak_seconds,
-        stages: asked.stages.map(|stages| stages.into_iter().map(|percent| percent as u8).collect()),
+        stages: requested.stages.map(|stages| stages.into_iter().map(|percent| percent as u8).collect()),
         canary: canary.transpose()?.map(|selector| selector.to_string()),
-        approval: word("approval", asked.approval, "use none, first or every")?,
+        approval: parse_enum("approval", requested.approval, "use none, first or every")?,
         failure_budget: budget.transpose()?,
-        on_failure: word("on_failure", asked.on_failure, "use pause or rollback")?,
+        on_failure: parse_enum("on_failure", requested.on_failure, "use pause or rollback")?,
         telemetry_gate,
         record: None,
     })
 }
 
 /// A batch size in a request replaces inherited stages.
-pub(super) fn with_batch(asked: Strategy, percent: Option<u8>) -> Strategy {
-    Strategy { stages: asked.stages.or_else(|| percent.map(|_| Vec::new())), ..asked }
+pub(super) fn with_batch(requested: Strategy, percent: Option<u8>) -> Strategy {
+    Strategy { stages: requested.stages.or_else(|| percent.map(|_| Vec::new())), ..requested }
 }
 
 /// The batch size and strategy of a rollout of an existing assignment to `revision`.
@@ -76,21 +81,21 @@ pub(super) fn inherit(
     plan: &Plan,
     (assignment, revision): (&Assignment, &RevisionRow),
     percent: Option<u8>,
-    asked: Strategy,
+    requested: Strategy,
 ) -> (u8, Strategy) {
-    let asked = with_batch(asked, percent);
+    let requested = with_batch(requested, percent);
     let goal = assignment.goal().and_then(|id| plan.revision(id));
-    // Going back is for everybody at once: a bad revision is to go, and the older one is known.
+    // A rollback goes to all agents at once: the bad revision must be removed quickly, and the older one is proven.
     if goal.is_some_and(|goal| revision.number < goal.number) {
         let percent = percent.unwrap_or(100);
-        return (percent, asked.over(&assignment.strategy.going_back(percent)));
+        return (percent, requested.over(&assignment.strategy.for_revert(percent)));
     }
     let is_retry = assignment.target == Some(revision.id);
     let base = if is_retry { &assignment.rollout_strategy } else { &assignment.strategy };
-    (percent.unwrap_or(assignment.batch_percent), asked.over(base))
+    (percent.unwrap_or(assignment.batch_percent), requested.over(base))
 }
 
-/// Only the fields that are set.
+/// Converts a strategy to its API type, with only the fields that are set.
 pub(super) fn json(strategy: &Strategy) -> RolloutStrategy {
     RolloutStrategy {
         soak_seconds: strategy.soak_seconds,
@@ -104,7 +109,7 @@ pub(super) fn json(strategy: &Strategy) -> RolloutStrategy {
     }
 }
 
-/// Every field, with the defaults for a batch size of `percent`.
+/// Like `json`, but fills in the defaults for a batch size of `percent`.
 pub(in crate::configs) fn in_effect(strategy: &Strategy, percent: u8) -> RolloutStrategy {
     let (first, later) = strategy.soaks(percent);
     json(&strategy.clone().over(&Strategy {
@@ -120,13 +125,13 @@ pub(in crate::configs) fn in_effect(strategy: &Strategy, percent: u8) -> Rollout
     }))
 }
 
-/// Where a rollout stands. `status` is what its machine last said.
+/// Returns a rollout's current stage. `status` is the latest status of its state machine.
 pub(super) fn stage(plan: &Plan, one: &Assignment, status: Option<&Status>) -> RolloutStage {
     let mut stage =
         RolloutStage { number: one.batches, started_at: rfc3339(one.rollout_started), ..Default::default() };
     let mut released = 0;
     for (_, grant) in plan.grants(one.id).filter(|(_, grant)| Some(grant.revision) == one.target) {
-        let is_stuck = grant.previous == Given::Unknown && one.settled.is_none();
+        let is_stuck = grant.previous == SlotContent::Unknown && one.settled.is_none();
         released += 1;
         stage.failures += u64::from(grant.failure.is_some() && !grant.forgiven);
         stage.reverted += u64::from(grant.reverted && !is_stuck);
@@ -136,7 +141,7 @@ pub(super) fn stage(plan: &Plan, one: &Assignment, status: Option<&Status>) -> R
     if one.state != AssignmentState::Rolling {
         return stage;
     }
-    // The stored approval is newer than the machine's status.
+    // The stored approval is newer than the state machine's status.
     let is_pending =
         one.approval == ApprovalState::Pending && one.rollout_strategy.needs_approval(one.batches);
     let phase = match status.and_then(|status| status.phase) {
@@ -148,26 +153,28 @@ pub(super) fn stage(plan: &Plan, one: &Assignment, status: Option<&Status>) -> R
         stage.soak_ends_at = Some(rfc3339(until));
     }
     if let Some(status) = status {
-        (stage.failures_allowed, stage.telemetry_agents) = (status.allowed, status.measured);
+        stage.failures_allowed = status.allowed;
+        stage.telemetry_agents = status.measured;
     }
     stage
 }
 
-/// What the gates of a rollout with this strategy cover of what they could.
-pub(super) fn gates(could: Coverage, slot: Slot, strategy: &Strategy, percent: u8) -> GateCoverage {
+/// Restricts the possible coverage to the gates that this strategy enables.
+pub(super) fn gates(possible: Coverage, slot: Slot, strategy: &Strategy, percent: u8) -> GateCoverage {
     let (first, later) = strategy.soaks(percent);
     let soaks = !first.max(later).is_zero();
     let measures = soaks && strategy.telemetry_gate != Some(false) && slot != Slot::Telemetry;
-    let validates = slot.is_config() && !strategy.is_at_once(percent);
+    let validates = slot.is_config() && !strategy.is_immediate(percent);
     let mut gates = GateCoverage::default();
-    (gates.agents, gates.health) = (could.agents, could.health);
-    gates.components = soaks.then_some(could.components);
-    gates.telemetry = measures.then_some(could.telemetry);
-    gates.validation = validates.then_some(could.validation);
+    gates.agents = possible.agents;
+    gates.health = possible.health;
+    gates.components = soaks.then_some(possible.components);
+    gates.telemetry = measures.then_some(possible.telemetry);
+    gates.validation = validates.then_some(possible.validation);
     gates
 }
 
-/// What the gates of an assignment's current or last rollout have covered; `None` if that was not recorded.
+/// Returns the gate coverage of an assignment's current or last rollout, or `None` if it was not recorded.
 pub(super) fn covered(one: &Assignment, status: Option<&Status>) -> Option<GateCoverage> {
     let live = status.filter(|_| one.state == AssignmentState::Rolling).map(|status| status.coverage);
     let coverage = live.or(Record::of(one).map(|record| record.coverage))?;

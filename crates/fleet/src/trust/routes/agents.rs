@@ -59,12 +59,12 @@ pub(super) async fn show(
     _: Caller,
     PathPart(uid): PathPart,
 ) -> Result<Json<AgentTrust>, ApiError> {
-    let row = targets::known(&context.store, instance_uid(&uid)?).await?;
+    let row = targets::require_agent(&context.store, instance_uid(&uid)?).await?;
     let connected = !sessions::find(&context.server, vec![row.record.uid]).await.is_empty();
     Ok(Json(agent(&context, connected, row)))
 }
 
-/// Approves, rejects, revokes or resets agents, or rotates their credentials. For operators.
+/// Approves, rejects, revokes or resets agents, or rotates their credentials. Requires the operator role.
 #[utoipa::path(post, path = "/trust/decisions", operation_id = "decide_trust", tag = "trust", request_body = TrustDecision,
     responses((status = OK, description = "How many agents it applied to.", body = TrustOutcome)))]
 pub(super) async fn decide(
@@ -96,12 +96,12 @@ pub(super) async fn decide(
 fn agent(context: &Context, connected: bool, row: TrustRow) -> AgentTrust {
     let TrustRow { record, name, host, address } = row;
     let plan = context.configs.plan();
-    let known = |text: String| (!text.is_empty()).then(|| plan.secrets.scrubber.attribute(&text));
+    let masked = |text: String| (!text.is_empty()).then(|| plan.secrets.scrubber.attribute(&text));
     AgentTrust {
         instance_uid: record.uid.to_string(),
-        name: known(name),
-        host: known(host),
-        address: known(address),
+        name: masked(name),
+        host: masked(host),
+        address: masked(address),
         connected,
         state: record.approval.as_str().to_owned(),
         origin: record.origin.as_str().to_owned(),

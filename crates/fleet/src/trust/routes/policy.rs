@@ -48,7 +48,7 @@ pub(super) async fn status(State(context): State<Context>, _: Caller) -> Status 
     }))
 }
 
-/// Changes the trust policy. For administrators.
+/// Changes the trust policy. Requires the admin role.
 #[utoipa::path(patch, path = "/trust/policy", operation_id = "change_trust_policy", tag = "trust",
     request_body = TrustPolicyChange, responses((status = OK, description = "The new status.", body = TrustStatus)))]
 pub(super) async fn change(
@@ -96,7 +96,7 @@ fn validate(change: &TrustPolicyChange, tls: bool) -> Result<(), ApiError> {
     }
 }
 
-/// Adds an auto-approval rule, which also applies to agents that are already waiting. For administrators.
+/// Adds an auto-approval rule, which also applies to agents that are already waiting. Requires the admin role.
 #[utoipa::path(post, path = "/trust/rules", operation_id = "add_approval_rule", tag = "trust",
     request_body = ApprovalRule, responses((status = OK, description = "The new status.", body = TrustStatus)))]
 pub(super) async fn add_rule(
@@ -135,7 +135,7 @@ pub(super) async fn add_rule(
     status(State(context), caller).await
 }
 
-/// Removes an auto-approval rule. Agents that it approved stay approved. For administrators.
+/// Removes an auto-approval rule. Agents that it approved stay approved. Requires the admin role.
 #[utoipa::path(delete, path = "/trust/rules/{name}", operation_id = "remove_approval_rule", tag = "trust",
     params(("name" = String, Path, description = "The rule's name.")),
     responses((status = OK, description = "The new status.", body = TrustStatus)))]
@@ -155,7 +155,7 @@ pub(super) async fn remove_rule(
     status(State(context), caller).await
 }
 
-/// Creates a new client CA and reissues all certificates from it. For administrators.
+/// Creates a new client CA and reissues all certificates from it. Requires the admin role.
 #[utoipa::path(post, path = "/trust/authorities", operation_id = "rotate_client_ca", tag = "trust",
     responses((status = OK, description = "The new status.", body = TrustStatus)))]
 pub(super) async fn rotate_ca(State(context): State<Context>, caller: Caller) -> Status {
@@ -165,7 +165,7 @@ pub(super) async fn rotate_ca(State(context): State<Context>, caller: Caller) ->
     status(State(context), caller).await
 }
 
-/// Stops accepting the certificates of a previous client CA. For administrators.
+/// Stops accepting the certificates of a previous client CA. Requires the admin role.
 #[utoipa::path(delete, path = "/trust/authorities/{id}", operation_id = "retire_client_ca", tag = "trust",
     params(("id" = String, Path, description = "The CA's id."),
         ("force" = Option<bool>, Query, description = "Retire it even if agents still use it.")),

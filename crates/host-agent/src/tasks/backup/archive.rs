@@ -172,11 +172,11 @@ pub(super) fn unpack(input: impl Read, root: &Path) -> io::Result<()> {
             continue;
         } else if kind.is_fifo() {
             // The tar crate has extracted it as an empty file.
-            let made = path.symlink_metadata()?;
+            let extracted = path.symlink_metadata()?;
             fs::remove_file(&path)?;
             nix::unistd::mkfifo(&path, nix::sys::stat::Mode::empty())?;
-            std::os::unix::fs::lchown(&path, Some(made.uid()), Some(made.gid()))?;
-            fs::set_permissions(&path, fs::Permissions::from_mode(made.mode()))?;
+            std::os::unix::fs::lchown(&path, Some(extracted.uid()), Some(extracted.gid()))?;
+            fs::set_permissions(&path, fs::Permissions::from_mode(extracted.mode()))?;
         }
         xattrs::write(&path, &attributes)?;
     }
@@ -203,12 +203,12 @@ mod tests {
     #[test]
     fn a_volume_is_restored_exactly_by_us_and_by_gnu_tar() {
         let [source, ours, theirs] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let make = r#"long=$(printf %0120d 7); mkdir -p "a b/$long" empty; echo one > "a b/$long/$long"
+        let setup_script = r#"long=$(printf %0120d 7); mkdir -p "a b/$long" empty; echo one > "a b/$long/$long"
             ln "a b/$long/$long" hard; ln -s /etc/passwd outside; ln -s "a b/$long/$long" long; ln -s ./a//b/ odd
             mkfifo -m 640 fifo; echo two > "$(printf 'caf\351\nx')"; touch zero; chmod 4751 hard; chmod 750 .
             echo start > sparse; truncate -s 64M sparse; echo end >> sparse; truncate -s 8M hole
             find . -exec touch -h -d @1700000000 {} +"#;
-        sh(source.path(), make);
+        sh(source.path(), setup_script);
         let mut archive = tempfile::NamedTempFile::new().unwrap();
         assert!(!pack(source.path(), &mut archive).unwrap());
         assert!(archive.as_file().metadata().unwrap().len() < 1 << 20);

@@ -22,11 +22,11 @@ pub(super) async fn run(
     mut stdin: impl AsyncRead + Unpin,
     mut stdout: impl AsyncWrite + Unpin,
 ) -> Result<(), String> {
-    let (engine, desired) = (task.engine().await, task.host.seen.borrow().desired.clone());
+    let (engine, desired) = (task.engine().await, task.host.snapshot.borrow().desired.clone());
     let spec = desired
         .as_ref()
         .and_then(|state| Some((state, state.replicas.iter().find(|it| it.replica_id == *replica)?)));
-    let reports = task.host.seen.borrow().replicas.clone().unwrap_or_default();
+    let reports = task.host.snapshot.borrow().replicas.clone().unwrap_or_default();
     let container = reports.into_iter().find(|it| it.replica_id == *replica).and_then(|it| it.container_id);
     let ((state, spec), container) = spec.zip(container).ok_or("the service's container is not running")?;
     if !engine.permits_entry(state, spec) {

@@ -21,13 +21,13 @@ use tokio_util::io::{InspectReader, StreamReader, SyncIoBridge};
 use crate::dial::{Connection, Endpoint};
 use crate::identity::Identity;
 
-/// The most input bytes in one zstd frame.
-const FRAME: usize = 4 << 20;
+/// Maximum input bytes per zstd frame.
+const MAX_FRAME_INPUT: usize = 4 << 20;
 /// A frame is sent at least this often, even an empty one, so that a silent dump does not look like a dead connection.
 const KEEPALIVE: Duration = Duration::from_secs(20);
 /// How long a transfer may make no progress.
-const STALL: Duration = Duration::from_secs(600);
-const STALLED: &str = "the transfer stalled for 10 minutes";
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+const STALLED_MESSAGE: &str = "the transfer stalled for 10 minutes";
 /// The size of parts after one has failed. It fits nginx's default limit.
 const SMALL_PART: usize = 1_000_000;
 const PART_TIMEOUT: Duration = Duration::from_secs(90);
@@ -46,7 +46,7 @@ impl From<String> for Failure {
 }
 
 impl Failure {
-    fn can_pass(&self) -> bool {
+    fn is_retryable(&self) -> bool {
         self.0.is_none_or(|status| matches!(status.as_u16(), 408 | 413 | 429 | 499 | 500..=504 | 520..))
     }
 }
@@ -69,7 +69,7 @@ impl Remote {
         B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + Unpin + 'static,
     {
         let (_, joined) = Identity::read_joined(&self.identity).map_err(|it| it.to_string())?;
-        let endpoint = Endpoint::new(&joined.connect_url)?.at(&format!("{BACKUPS_PATH}/{}", self.id));
+        let endpoint = Endpoint::new(&joined.connect_url)?.with_path(&format!("{BACKUPS_PATH}/{}", self.id));
         let request = request
             .uri(endpoint.target())
             .header(header::HOST, endpoint.authority())
@@ -136,14 +136,15 @@ impl<S: PartSink> Parts<S> {
             let length = bytes.len().min(self.limit);
             match self.sink.put(self.offset, bytes.slice(..length), last).await {
                 Ok(()) => {
-                    (self.offset, delays) = (self.offset + length as u64, BACKOFF.delays(RETRIES));
+                    self.offset += length as u64;
+                    delays = BACKOFF.delays(RETRIES);
                     bytes = bytes.slice(length..);
                     if bytes.is_empty() {
                         return Ok(());
                     }
                 }
                 Err(failure) => {
-                    let delay = delays.next().filter(|_| failure.can_pass());
+                    let delay = delays.next().filter(|_| failure.is_retryable());
                     self.limit = SMALL_PART;
                     sleep(delay.ok_or(failure)?).await;
                 }
@@ -182,17 +183,17 @@ pub(super) async fn upload(
     let compress = async move {
         let (mut digest, mut size, mut ended) = (Sha256::new(), 0, false);
         while !ended {
-            let (mut chunk, deadline) = (Vec::with_capacity(FRAME), Instant::now() + KEEPALIVE);
-            while chunk.len() < FRAME && !ended {
+            let (mut chunk, deadline) = (Vec::with_capacity(MAX_FRAME_INPUT), Instant::now() + KEEPALIVE);
+            while chunk.len() < MAX_FRAME_INPUT && !ended {
                 let Ok(read) = timeout_at(deadline, input.read_buf(&mut chunk)).await else { break };
                 ended = read? == 0;
             }
             size += chunk.len() as u64;
             let frame = tokio::task::spawn_blocking(move || zstd::bulk::compress(&chunk, 3)).await??;
             digest.update(&frame);
-            let sent = timeout(STALL, frames.send(Bytes::from(frame)))
+            let sent = timeout(STALL_TIMEOUT, frames.send(Bytes::from(frame)))
                 .await
-                .map_err(|_| io::Error::other(STALLED))?;
+                .map_err(|_| io::Error::other(STALLED_MESSAGE))?;
             // The request has ended early, and reports why.
             ended |= sent.is_err();
         }
@@ -214,12 +215,15 @@ impl Download {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         let mut delays = BACKOFF.delays(RETRIES);
         loop {
-            let failure = match timeout(STALL, self.read()).await.map_err(|_| io::Error::other(STALLED))? {
+            let failure = match timeout(STALL_TIMEOUT, self.read())
+                .await
+                .map_err(|_| io::Error::other(STALLED_MESSAGE))?
+            {
                 Ok(chunk) => return Ok(chunk.map(|chunk| (chunk, self))),
                 Err(failure) => failure,
             };
             self.connection = None;
-            let delay = delays.next().filter(|_| failure.can_pass());
+            let delay = delays.next().filter(|_| failure.is_retryable());
             sleep(delay.ok_or_else(|| io::Error::other(failure.1))?).await;
         }
     }
@@ -297,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn parts_shrink_to_pass_a_proxy_that_takes_one_mebibyte() {
+    async fn parts_shrink_to_fit_a_proxy_limit_of_one_mebibyte() {
         let frame: Bytes = (0..700_000_u32).flat_map(u32::to_be_bytes).collect();
         let mut parts = Parts { sink: (1 << 20, Vec::new()), offset: 0, limit: MAX_PART };
         for _ in 0..2 {

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 const PREFIX: &[u8] = b"SCHILY.xattr.";
 /// Linux's limit for a value, and for a file's list of names.
 const MAX_SIZE: usize = 64 << 10;
-/// What the host's security modules and file system assign. It would be wrong, or refused, on another host.
+/// Attributes that the host's security modules and file system assign. They would be wrong or rejected on another host.
 const HOST_SPECIFIC: [&str; 5] =
     ["security.selinux", "security.SMACK", "security.ima", "security.evm", "trusted.SGI_"];
 const NAMESPACES: [&str; 4] = ["user.", "trusted.", "security.", "system.posix_acl_"];

@@ -1,4 +1,4 @@
-//! What containers are told: R57 to R60, asked as they ask, in bytes.
+//! Tests of R57 to R60 with encoded queries.
 
 use std::net::Ipv4Addr;
 
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::netd::{Config, Network};
 
-/// Two projects. In `shop` the network 1 has web (two replicas), network 2 has db; 10.208.1.9 stands in both.
+/// Two projects. In `shop`, network 1 has web (two replicas) and network 2 has db; 10.208.1.9 is attached to both.
 fn config() -> Config {
     let mut config = Config::empty("10.208.0.0/12".parse().unwrap());
     for (n, project) in [(1, "shop"), (2, "shop"), (3, "blog")] {
@@ -64,17 +64,17 @@ fn question(name: &str, kind: RecordType) -> Message {
     message
 }
 
-fn send(asker: &str, message: &Message, transport: Transport) -> Option<Message> {
+fn send(client: &str, message: &Message, transport: Transport) -> Option<Message> {
     let zone = Zone::new(&config());
-    match answer(&zone, asker.parse().unwrap(), &message.to_vec().unwrap(), transport) {
+    match answer(&zone, client.parse().unwrap(), &message.to_vec().unwrap(), transport) {
         Reply::Answer(bytes, _) => Some(Message::from_vec(&bytes).unwrap()),
-        Reply::Ask | Reply::Ignore => None,
+        Reply::Forward | Reply::Ignore => None,
     }
 }
 
-/// An answer in one line: code, then data in order, then `SOA` for an empty one. `ask`: others are asked.
-fn check(asker: &str, name: &str, kind: RecordType) -> String {
-    let Some(answer) = send(asker, &question(name, kind), Transport::Udp) else { return "ask".to_owned() };
+/// Summarizes a response as its code, sorted data, and `SOA` if it is empty. Returns `ask` for a forwarded query.
+fn check(client: &str, name: &str, kind: RecordType) -> String {
+    let Some(answer) = send(client, &question(name, kind), Transport::Udp) else { return "ask".to_owned() };
     assert!(answer.answers.iter().chain(&answer.authorities).all(|record| record.ttl == 2));
     assert_eq!(answer.metadata.authoritative, answer.metadata.response_code != ResponseCode::Refused);
     assert!(answer.metadata.recursion_available && answer.metadata.recursion_desired);
@@ -87,7 +87,7 @@ fn check(asker: &str, name: &str, kind: RecordType) -> String {
 const MEMBER: &str = "10.208.1.7";
 
 #[test]
-fn a_service_is_found_by_its_short_and_its_full_name() {
+fn service_resolves_by_short_and_full_name() {
     for name in ["web", "web.", "WEB", "web.shop.internal.", "Web.Shop.INTERNAL"] {
         assert_eq!(check(MEMBER, name, RecordType::A), "0 10.208.1.2 10.208.1.3", "{name}");
     }
@@ -96,17 +96,17 @@ fn a_service_is_found_by_its_short_and_its_full_name() {
 }
 
 #[test]
-fn the_project_is_told_by_the_asking_address() {
+fn source_address_selects_the_project() {
     assert_eq!(check("10.208.3.7", "web", RecordType::A), "0 10.208.3.2");
     assert_eq!(check("10.208.3.7", "web.shop.internal", RecordType::A), "3 SOA");
     assert_eq!(check(MEMBER, "web.blog.internal", RecordType::A), "3 SOA");
-    for stranger in ["10.208.9.7", "192.168.1.1", "::1"] {
-        assert_eq!(check(stranger, "web", RecordType::A), "5", "{stranger}");
+    for outsider in ["10.208.9.7", "192.168.1.1", "::1"] {
+        assert_eq!(check(outsider, "web", RecordType::A), "5", "{outsider}");
     }
 }
 
 #[test]
-fn addresses_are_those_of_the_networks_that_the_asker_stands_in() {
+fn answers_are_limited_to_the_networks_of_the_client() {
     assert_eq!(check(MEMBER, "db", RecordType::A), "3 SOA");
     assert_eq!(check("10.208.2.7", "db", RecordType::A), "0 10.208.2.2");
     assert_eq!(check("10.208.1.9", "db", RecordType::A), "0 10.208.2.2", "it stands in both");
@@ -114,7 +114,7 @@ fn addresses_are_those_of_the_networks_that_the_asker_stands_in() {
 }
 
 #[test]
-fn an_existing_name_without_the_kind_is_an_empty_answer() {
+fn existing_name_without_the_type_returns_nodata() {
     for kind in [RecordType::AAAA, RecordType::TXT, RecordType::MX, RecordType::SRV, RecordType::CNAME] {
         assert_eq!(check(MEMBER, "web", kind), "0 SOA", "{kind}");
         assert_eq!(check(MEMBER, "web.shop.internal", kind), "0 SOA", "{kind}");
@@ -126,7 +126,7 @@ fn an_existing_name_without_the_kind_is_an_empty_answer() {
 }
 
 #[test]
-fn an_unknown_name_of_ours_is_no_name_and_is_never_asked_elsewhere() {
+fn unknown_internal_name_is_nxdomain_and_not_forwarded() {
     for name in [
         "nope",
         "nope.shop.internal",
@@ -141,7 +141,7 @@ fn an_unknown_name_of_ours_is_no_name_and_is_never_asked_elsewhere() {
 }
 
 #[test]
-fn names_of_the_world_are_asked_elsewhere() {
+fn external_names_are_forwarded() {
     for name in ["example.com", "web.shop", "internal.example.com", "notinternal.net", "."] {
         assert_eq!(check(MEMBER, name, RecordType::A), "ask", "{name}");
     }
@@ -149,7 +149,7 @@ fn names_of_the_world_are_asked_elsewhere() {
 }
 
 #[test]
-fn addresses_of_ours_have_names_and_unknown_ones_are_not_asked_elsewhere() {
+fn reverse_lookups_of_managed_addresses_are_not_forwarded() {
     assert_eq!(check(MEMBER, "2.1.208.10.in-addr.arpa", RecordType::PTR), "0 web-1.shop.internal.");
     assert!(check(MEMBER, "shop-web-1.shop_default", RecordType::A).contains("10.208.1.2"));
     assert_eq!(check(MEMBER, "77.1.208.10.in-addr.arpa", RecordType::PTR), "3 SOA");
@@ -171,7 +171,7 @@ fn the_order_of_addresses_changes() {
 }
 
 #[test]
-fn a_long_answer_is_cut_over_udp_and_whole_over_tcp() {
+fn long_response_is_truncated_over_udp_but_not_tcp() {
     let ips: Vec<_> = (2..102).map(|last| format!("10.208.1.{last}")).collect();
     let ips: Vec<_> = ips.iter().map(String::as_str).collect();
     let mut config = config();
@@ -185,21 +185,24 @@ fn a_long_answer_is_cut_over_udp_and_whole_over_tcp() {
         (bytes.len(), Message::from_vec(&bytes).unwrap())
     };
     let plain = question("many", RecordType::A);
-    let (length, cut) = ask(&plain, Transport::Udp);
-    assert!(length <= 512 && cut.metadata.truncation);
-    assert!(cut.answers.len() > 20, "what fits is there: {}", cut.answers.len());
-    let (_, whole) = ask(&plain, Transport::Tcp);
-    assert!(!whole.metadata.truncation && whole.answers.len() == 100);
-    let mut wide = plain;
+    let (length, truncated) = ask(&plain, Transport::Udp);
+    assert!(length <= 512 && truncated.metadata.truncation);
+    assert!(truncated.answers.len() > 20, "what fits is there: {}", truncated.answers.len());
+    let (_, full) = ask(&plain, Transport::Tcp);
+    assert!(!full.metadata.truncation && full.answers.len() == 100);
+    let mut with_edns = plain;
     let mut edns = Edns::new();
     edns.set_max_payload(4096);
-    wide.set_edns(edns);
-    let (length, cut) = ask(&wide, Transport::Udp);
-    assert!((1000..=1232).contains(&length) && cut.metadata.truncation && cut.edns.is_some(), "{length}");
+    with_edns.set_edns(edns);
+    let (length, truncated) = ask(&with_edns, Transport::Udp);
+    assert!(
+        (1000..=1232).contains(&length) && truncated.metadata.truncation && truncated.edns.is_some(),
+        "{length}"
+    );
 }
 
 #[test]
-fn what_is_wrong_is_said_and_what_is_no_question_is_not_answered() {
+fn invalid_queries_get_errors_and_non_queries_are_ignored() {
     let code = |change: &dyn Fn(&mut Message)| {
         let mut message = question("web", RecordType::A);
         change(&mut message);
@@ -222,29 +225,29 @@ fn what_is_wrong_is_said_and_what_is_no_question_is_not_answered() {
     assert_eq!(code(&transfer), Some(ResponseCode::Refused));
 
     let zone = Zone::new(&config());
-    let of = |bytes: &[u8]| answer(&zone, MEMBER.parse().unwrap(), bytes, Transport::Udp);
-    assert_eq!(of(b"short"), Reply::Ignore);
+    let respond = |bytes: &[u8]| answer(&zone, MEMBER.parse().unwrap(), bytes, Transport::Udp);
+    assert_eq!(respond(b"short"), Reply::Ignore);
     let mut broken = question("web", RecordType::A).to_vec().unwrap();
     broken.truncate(14);
-    let Reply::Answer(bytes, Verdict::Refused) = of(&broken) else { panic!("no answer") };
+    let Reply::Answer(bytes, Verdict::Refused) = respond(&broken) else { panic!("no answer") };
     assert_eq!(bytes[..2], broken[..2]);
     assert_eq!(bytes[3] & 0x0F, 1, "FORMERR");
 }
 
 proptest! {
     #[test]
-    fn no_packet_breaks_it(packet in proptest::collection::vec(any::<u8>(), 0..600), tcp in any::<bool>()) {
+    fn arbitrary_packets_do_not_panic(packet in proptest::collection::vec(any::<u8>(), 0..600), tcp in any::<bool>()) {
         let zone = Zone::new(&config());
         let transport = if tcp { Transport::Tcp } else { Transport::Udp };
         if let Reply::Answer(bytes, _) = answer(&zone, MEMBER.parse().unwrap(), &packet, transport) {
             prop_assert!(bytes.len() <= 1232 || tcp);
             prop_assert_eq!(&bytes[..2], &packet[..2]);
         }
-        let _ = failure(&packet);
+        let _ = servfail(&packet);
     }
 
     #[test]
-    fn no_question_breaks_it(flips in proptest::collection::vec((0_usize..40, any::<u8>()), 0..6)) {
+    fn mutated_queries_do_not_panic(flips in proptest::collection::vec((0_usize..40, any::<u8>()), 0..6)) {
         let zone = Zone::new(&config());
         let mut packet = question("web.shop.internal", RecordType::A).to_vec().unwrap();
         for (at, byte) in flips {
@@ -285,7 +288,7 @@ fn a_container_with_its_own_dns_servers_is_refused_external_names() {
 }
 
 #[test]
-fn a_stable_address_stands_for_its_replicas_in_both_directions() {
+fn service_address_replaces_its_replicas_in_forward_and_reverse_lookups() {
     let mut config = config();
     config.dns.service_addresses = serde_json::from_value(serde_json::json!([{
         "ip": "10.208.1.191", "network_id": "net_1", "service_id": "svc_web",
@@ -293,9 +296,9 @@ fn a_stable_address_stands_for_its_replicas_in_both_directions() {
     }]))
     .unwrap();
     let zone = Zone::new(&config);
-    let ask = |asker: &str, name, kind| {
+    let ask = |client: &str, name, kind| {
         let query = question(name, kind).to_vec().unwrap();
-        let Reply::Answer(bytes, _) = answer(&zone, asker.parse().unwrap(), &query, Transport::Udp) else {
+        let Reply::Answer(bytes, _) = answer(&zone, client.parse().unwrap(), &query, Transport::Udp) else {
             panic!("{name} was not answered");
         };
         Message::from_vec(&bytes).unwrap().answers.iter().map(|it| it.data.to_string()).collect::<Vec<_>>()

@@ -1,4 +1,4 @@
-//! The name server over real sockets: gateways of 127/8, ports that the kernel chooses.
+//! Tests the DNS server over real sockets, with gateways in 127/8 and ephemeral ports.
 
 use std::path::Path;
 
@@ -35,25 +35,25 @@ fn config() -> Config {
     config
 }
 
-struct World {
-    folder: TempDir,
+struct Fixture {
+    dir: TempDir,
     server: Server,
-    at: SocketAddr,
+    address: SocketAddr,
 }
 
-/// A server whose host asks these servers, all on one port.
-async fn world(servers: &str, port: u16) -> World {
-    let folder = tempfile::tempdir().unwrap();
-    write_servers(folder.path(), servers);
-    let files = ResolverFiles { etc: folder.path().join("resolv.conf"), port };
+/// Starts a server whose `resolv.conf` lists `servers`, all on `port`.
+async fn setup(servers: &str, port: u16) -> Fixture {
+    let dir = tempfile::tempdir().unwrap();
+    write_servers(dir.path(), servers);
+    let files = ResolverFiles { etc: dir.path().join("resolv.conf"), port };
     let mut server = Server::new(&config(), Some(0), files);
-    let at = *server.set(&config()).await[0].1.as_ref().unwrap();
-    World { folder, server, at }
+    let address = *server.set(&config()).await[0].1.as_ref().unwrap();
+    Fixture { dir, server, address }
 }
 
-fn write_servers(folder: &Path, servers: &str) {
+fn write_servers(dir: &Path, servers: &str) {
     let lines: String = servers.split_whitespace().map(|server| format!("nameserver {server}\n")).collect();
-    std::fs::write(folder.join("resolv.conf"), lines).unwrap();
+    std::fs::write(dir.join("resolv.conf"), lines).unwrap();
 }
 
 fn question(name: &str) -> Vec<u8> {
@@ -70,9 +70,9 @@ fn summary(question: &[u8], answer: &[u8]) -> String {
     format!("{} {}", u16::from(answer.metadata.response_code), data.join(" ")).trim().to_owned()
 }
 
-async fn over_udp(at: SocketAddr, name: &str) -> io::Result<String> {
+async fn over_udp(address: SocketAddr, name: &str) -> io::Result<String> {
     let socket = UdpSocket::bind(MEMBER).await?;
-    socket.connect(at).await?;
+    socket.connect(address).await?;
     let question = question(name);
     socket.send(&question).await?;
     let mut buffer = [0; 4096];
@@ -80,10 +80,10 @@ async fn over_udp(at: SocketAddr, name: &str) -> io::Result<String> {
     Ok(summary(&question, &buffer[..length]))
 }
 
-async fn over_tcp(at: SocketAddr, names: &[&str]) -> Vec<String> {
+async fn over_tcp(address: SocketAddr, names: &[&str]) -> Vec<String> {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(MEMBER.parse().unwrap()).unwrap();
-    let mut stream = socket.connect(at).await.unwrap();
+    let mut stream = socket.connect(address).await.unwrap();
     let mut answers = Vec::new();
     for name in names {
         let question = question(name);
@@ -96,8 +96,8 @@ async fn over_tcp(at: SocketAddr, names: &[&str]) -> Vec<String> {
     answers
 }
 
-/// A server of the world that knows one address for every name.
-async fn elsewhere(ip: &str, port: u16, code: ResponseCode) -> u16 {
+/// Starts a fake upstream that returns one address for every name.
+async fn fake_upstream(ip: &str, port: u16, code: ResponseCode) -> u16 {
     let udp = UdpSocket::bind((ip, port)).await.unwrap();
     let port = udp.local_addr().unwrap().port();
     let tcp = TcpListener::bind((ip, port)).await.unwrap();
@@ -115,7 +115,7 @@ async fn elsewhere(ip: &str, port: u16, code: ResponseCode) -> u16 {
         let mut buffer = [0; 4096];
         loop {
             let (length, from) = udp.recv_from(&mut buffer).await.unwrap();
-            // A forger is faster, has another address to offer, and does not know the number.
+            // First send a spoofed response with another address and the wrong id.
             let mut forged = reply(&buffer[..length]);
             forged[0] ^= 0xFF;
             *forged.last_mut().unwrap() ^= 0xFF;
@@ -138,62 +138,62 @@ async fn elsewhere(ip: &str, port: u16, code: ResponseCode) -> u16 {
 
 #[tokio::test]
 async fn names_are_answered_over_udp_and_tcp_on_the_gateway() {
-    let world = world("", 53).await;
-    assert_eq!(world.at.ip(), IpAddr::from(GATEWAY));
-    assert_eq!(over_udp(world.at, "web").await.unwrap(), "0 127.208.1.2");
+    let fixture = setup("", 53).await;
+    assert_eq!(fixture.address.ip(), IpAddr::from(GATEWAY));
+    assert_eq!(over_udp(fixture.address, "web").await.unwrap(), "0 127.208.1.2");
     assert_eq!(
-        over_tcp(world.at, &["web", "nope", "web.shop.internal"]).await,
+        over_tcp(fixture.address, &["web", "nope", "web.shop.internal"]).await,
         ["0 127.208.1.2", "3", "0 127.208.1.2"]
     );
-    let DnsCounters { found, no_name, .. } = world.server.counters();
+    let DnsCounters { found, no_name, .. } = fixture.server.counters();
     assert_eq!((found, no_name), (3, 1));
 }
 
 #[tokio::test]
-async fn names_of_the_world_are_asked_of_the_hosts_servers() {
-    let port = elsewhere("127.0.0.21", 0, ResponseCode::NoError).await;
-    elsewhere("127.0.0.22", port, ResponseCode::ServFail).await;
-    // The first has its port closed, the second has trouble, the third is ourselves.
-    let world = world(&format!("127.0.0.20 127.0.0.22 {GATEWAY} 127.0.0.21"), port).await;
-    assert_eq!(over_udp(world.at, "example.com").await.unwrap(), "0 192.0.2.9");
-    assert_eq!(over_tcp(world.at, &["example.com"]).await, ["0 192.0.2.9"]);
-    assert_eq!(world.server.counters().asked, 2);
+async fn external_names_are_forwarded_to_the_host_resolvers() {
+    let port = fake_upstream("127.0.0.21", 0, ResponseCode::NoError).await;
+    fake_upstream("127.0.0.22", port, ResponseCode::ServFail).await;
+    // The first upstream's port is closed, the second returns SERVFAIL, and the third is this server.
+    let fixture = setup(&format!("127.0.0.20 127.0.0.22 {GATEWAY} 127.0.0.21"), port).await;
+    assert_eq!(over_udp(fixture.address, "example.com").await.unwrap(), "0 192.0.2.9");
+    assert_eq!(over_tcp(fixture.address, &["example.com"]).await, ["0 192.0.2.9"]);
+    assert_eq!(fixture.server.counters().asked, 2);
 }
 
 #[tokio::test]
-async fn without_a_server_that_answers_it_is_a_failure_and_not_silence() {
-    let world = world("", 53).await;
-    assert_eq!(over_udp(world.at, "example.com").await.unwrap(), "2");
-    assert_eq!(world.server.counters().failed, 1);
-    // A server comes, and is used within a second or so.
-    let port = elsewhere("127.0.0.23", 0, ResponseCode::NoError).await;
+async fn returns_servfail_without_a_working_upstream() {
+    let fixture = setup("", 53).await;
+    assert_eq!(over_udp(fixture.address, "example.com").await.unwrap(), "2");
+    assert_eq!(fixture.server.counters().failed, 1);
+    // A newly configured upstream is used.
+    let port = fake_upstream("127.0.0.23", 0, ResponseCode::NoError).await;
     let mut config = config();
     config.dns.upstreams = vec![SocketAddr::from(([127, 0, 0, 23], port))];
-    let mut world = world;
-    world.server.set(&config).await;
-    assert_eq!(over_udp(world.at, "example.com").await.unwrap(), "0 192.0.2.9");
-    assert!(world.folder.path().exists());
+    let mut fixture = fixture;
+    fixture.server.set(&config).await;
+    assert_eq!(over_udp(fixture.address, "example.com").await.unwrap(), "0 192.0.2.9");
+    assert!(fixture.dir.path().exists());
 }
 
 #[tokio::test]
-async fn trouble_of_the_only_server_is_passed_on() {
-    let port = elsewhere("127.0.0.24", 0, ResponseCode::Refused).await;
-    let world = world("127.0.0.24", port).await;
-    assert_eq!(over_udp(world.at, "example.com").await.unwrap(), "5");
+async fn error_from_the_only_upstream_is_passed_on() {
+    let port = fake_upstream("127.0.0.24", 0, ResponseCode::Refused).await;
+    let fixture = setup("127.0.0.24", port).await;
+    assert_eq!(over_udp(fixture.address, "example.com").await.unwrap(), "5");
 }
 
 #[tokio::test]
-async fn other_names_are_served_at_once_and_a_gateway_that_is_gone_is_a_closed_port() {
-    let mut world = world("", 53).await;
+async fn new_records_apply_immediately_and_a_removed_gateway_is_closed() {
+    let mut fixture = setup("", 53).await;
     let mut other = config();
     other.dns.records[0].name = "api".to_owned();
-    world.server.set(&other).await;
-    assert_eq!(over_udp(world.at, "web").await.unwrap(), "3");
-    assert_eq!(over_udp(world.at, "api").await.unwrap(), "0 127.208.1.2");
+    fixture.server.set(&other).await;
+    assert_eq!(over_udp(fixture.address, "web").await.unwrap(), "3");
+    assert_eq!(over_udp(fixture.address, "api").await.unwrap(), "0 127.208.1.2");
     other.networks[0].names = false;
-    assert!(world.server.set(&other).await.is_empty());
+    assert!(fixture.server.set(&other).await.is_empty());
     let closed = async {
-        while over_udp(world.at, "api").await.err().map(|error| error.kind())
+        while over_udp(fixture.address, "api").await.err().map(|error| error.kind())
             != Some(io::ErrorKind::ConnectionRefused)
         {
             tokio::task::yield_now().await;
@@ -203,7 +203,7 @@ async fn other_names_are_served_at_once_and_a_gateway_that_is_gone_is_a_closed_p
 }
 
 #[tokio::test]
-async fn a_gateway_whose_port_is_taken_is_an_error_and_is_had_when_it_is_free() {
+async fn bind_fails_while_the_port_is_in_use_and_succeeds_on_retry() {
     let foreign = UdpSocket::bind("127.208.1.1:0").await.unwrap();
     let port = foreign.local_addr().unwrap().port();
     let mut server = Server::new(&config(), Some(port), ResolverFiles::default());
@@ -214,32 +214,32 @@ async fn a_gateway_whose_port_is_taken_is_an_error_and_is_had_when_it_is_free() 
 }
 
 #[tokio::test]
-async fn rubbish_is_survived() {
-    let world = world("", 53).await;
+async fn survives_malformed_input() {
+    let fixture = setup("", 53).await;
     let socket = UdpSocket::bind(MEMBER).await.unwrap();
     for length in [0, 1, 11, 12, 13, 511, 4096, 4097, 60_000] {
-        socket.send_to(&vec![0; length], world.at).await.unwrap();
+        socket.send_to(&vec![0; length], fixture.address).await.unwrap();
     }
-    let mut stream = TcpStream::connect(world.at).await.unwrap();
+    let mut stream = TcpStream::connect(fixture.address).await.unwrap();
     stream.write_all(&[0, 3, 1, 2, 3]).await.unwrap();
     assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "what is no question ends the connection");
-    assert_eq!(over_udp(world.at, "web").await.unwrap(), "0 127.208.1.2");
+    assert_eq!(over_udp(fixture.address, "web").await.unwrap(), "0 127.208.1.2");
 }
 
 #[tokio::test]
-async fn hundreds_of_queries_wait_for_a_slow_server_even_after_the_next_was_asked() {
+async fn hundreds_of_queries_wait_for_a_slow_upstream_after_trying_the_next() {
     const QUERIES: usize = 200;
     let slow = UdpSocket::bind("127.0.0.25:0").await.unwrap();
     let port = slow.local_addr().unwrap().port();
     let silent = UdpSocket::bind(("127.0.0.26", port)).await.unwrap();
-    let world = world("127.0.0.25 127.0.0.26", port).await;
+    let fixture = setup("127.0.0.25 127.0.0.26", port).await;
     let (mut clients, mut held, mut buffer) = (JoinSet::new(), Vec::new(), [0; 512]);
     for _ in 0..QUERIES {
-        clients.spawn(over_udp(world.at, "example.com"));
-        let (length, from) = timeout(SILENT, slow.recv_from(&mut buffer)).await.unwrap().unwrap();
+        clients.spawn(over_udp(fixture.address, "example.com"));
+        let (length, from) = timeout(TCP_TIMEOUT, slow.recv_from(&mut buffer)).await.unwrap().unwrap();
         held.push((Message::from_vec(&buffer[..length]).unwrap().into_response(), from));
     }
-    timeout(SILENT, silent.recv(&mut buffer)).await.unwrap().unwrap();
+    timeout(TCP_TIMEOUT, silent.recv(&mut buffer)).await.unwrap().unwrap();
     for (answer, to) in held {
         slow.send_to(&answer.to_vec().unwrap(), to).await.unwrap();
     }

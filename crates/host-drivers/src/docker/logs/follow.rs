@@ -11,32 +11,32 @@ use bollard::container::LogOutput;
 use bollard::errors::Error;
 use futures_util::StreamExt;
 use host_proto::id::ReplicaId;
-use host_proto::limits::LOG_TAIL_LINES;
+use host_proto::limits::MAX_LOG_TAIL_LINES;
 use host_proto::message::{LogLine, LogStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{Filter, Frames, QUERY, frame};
+use super::{Filter, Frames, QUERY_TIMEOUT, frame};
 use crate::docker::Engine;
 use crate::docker::trouble::status_of;
 
 /// The log is read this often while the live stream is silent, in case it has stalled.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Lines that arrive within this time share one read.
-const GATHER: Duration = Duration::from_millis(100);
-/// Most frames buffered from the live stream, and most lines queued for the consumer.
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of frames buffered from the live stream, and of lines queued for the consumer.
 const BUFFER: usize = 512;
 /// Extra lines that a read asks for, to reach back to the last one delivered.
 const OVERLAP: usize = 64;
 
-/// What following gives.
+/// An item from a `Follower`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Followed {
     /// A line, or a gap marker on the error stream.
     Line(LogLine),
-    /// The container is gone; there will be no more.
-    Gone,
+    /// The container was removed; no more lines follow.
+    Removed,
 }
 
 /// Follows the log of one container across restarts, until it is removed.
@@ -46,7 +46,7 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Begins with the last `tail` lines, none older than `since_us`.
+    /// Starts with the last `tail` lines, none older than `since_us`.
     pub fn new(
         engine: Arc<Engine>,
         replica: ReplicaId,
@@ -68,27 +68,28 @@ impl Follower {
             buffered: Vec::new(),
         };
         let mut task = JoinSet::new();
-        task.spawn(reader.run(tail.min(LOG_TAIL_LINES)));
+        task.spawn(reader.run(tail.min(MAX_LOG_TAIL_LINES)));
         Self { lines, _task: task }
     }
 
-    /// The next line that the filter wants. Cancel safe.
+    /// Returns the next line that matches the filter. Cancel safe.
     pub async fn next(&mut self) -> Followed {
-        self.lines.recv().await.map_or(Followed::Gone, Followed::Line)
+        self.lines.recv().await.map_or(Followed::Removed, Followed::Line)
     }
 }
 
-/// How far a log was delivered. Time alone cannot say: stdout and stderr are written slightly out of order.
+/// The position up to which a log was delivered. A timestamp is not enough, because stdout and stderr are written
+/// slightly out of order.
 #[derive(Debug, Clone, Default)]
 struct Cursor {
     last: Option<LogOutput>,
-    /// How often `last` came in a row: the pieces of a long line can be identical.
+    /// How many times `last` was repeated: the parts of a long line can be identical.
     repeats: usize,
     newest_us: u64,
     frames: usize,
 }
 
-/// Where a frame lies relative to a cursor.
+/// The position of a frame relative to a cursor.
 #[derive(Debug, PartialEq, Eq)]
 enum Position {
     Delivered,
@@ -97,23 +98,23 @@ enum Position {
 }
 
 impl Cursor {
-    fn advance(&mut self, piece: &LogOutput) {
-        self.repeats = if self.last.as_ref() == Some(piece) { self.repeats + 1 } else { 1 };
-        self.newest_us = self.newest_us.max(frame::time(piece));
-        self.last = Some(piece.clone());
+    fn advance(&mut self, entry: &LogOutput) {
+        self.repeats = if self.last.as_ref() == Some(entry) { self.repeats + 1 } else { 1 };
+        self.newest_us = self.newest_us.max(frame::time(entry));
+        self.last = Some(entry.clone());
         self.frames += 1;
     }
 
     /// Classifies the frames of one read, in order. Consumes `repeats`, so it is called on a copy.
-    fn seek(&mut self, piece: &LogOutput) -> Position {
+    fn seek(&mut self, entry: &LogOutput) -> Position {
         if self.repeats == 0 {
             return Position::Next;
         }
-        if frame::time(piece) > self.newest_us {
+        if frame::time(entry) > self.newest_us {
             self.repeats = 0;
             return Position::AfterGap;
         }
-        self.repeats -= usize::from(self.last.as_ref() == Some(piece));
+        self.repeats -= usize::from(self.last.as_ref() == Some(entry));
         Position::Delivered
     }
 }
@@ -140,7 +141,7 @@ impl Reader {
             if self.cursor.last.is_some() {
                 break;
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         let mut expected = 0;
         loop {
@@ -150,12 +151,12 @@ impl Reader {
             // A live stream that is new or busy may have gaps of its own.
             let trust_live = was_open && announced.max(expected) < OVERLAP;
             match self.catch_up(OVERLAP + 2 * announced.max(expected), trust_live).await {
-                // Only an engine that says so makes a container gone (R29).
+                // Only a 404 from the engine means that the container was removed (R29).
                 Err(error) if status_of(&error) == Some(404) => return self.finish(expected >= BUFFER).await,
-                Err(_) => sleep(POLL).await,
+                Err(_) => sleep(POLL_INTERVAL).await,
                 Ok(()) => {
                     expected = self.cursor.frames - before;
-                    self.buffered.retain(|piece| frame::time(piece) > self.cursor.newest_us);
+                    self.buffered.retain(|entry| frame::time(entry) > self.cursor.newest_us);
                     if announced >= BUFFER || (announced == 0 && expected > 0) {
                         // The live stream lags or has stalled.
                         self.live = None;
@@ -173,8 +174,8 @@ impl Reader {
     /// The first read. It takes at least one line, to place the cursor.
     async fn read_tail(&mut self, tail: u32) -> Result<(), Error> {
         let mut frames = self.open(false, &tail.max(1).to_string());
-        while let Some(piece) = next_frame(&mut frames).await? {
-            if tail == 0 { self.cursor.advance(&piece) } else { self.deliver(piece).await }
+        while let Some(entry) = next_frame(&mut frames).await? {
+            if tail == 0 { self.cursor.advance(&entry) } else { self.deliver(entry).await }
         }
         Ok(())
     }
@@ -182,19 +183,19 @@ impl Reader {
     /// Buffers the live stream until a read is due.
     async fn wait_for_lines(&mut self) {
         let mut live = self.live.take().unwrap_or_else(|| self.open(true, "0"));
-        let mut due = Instant::now() + POLL;
+        let mut due = Instant::now() + POLL_INTERVAL;
         while self.buffered.len() < BUFFER {
             let Ok(next) = timeout_at(due, live.next()).await else { break };
-            let Some(Ok(piece)) = next else { return tokio::time::sleep_until(due).await };
-            let is_repeated = self.buffered.iter().any(|before| frame::is_repeated(before, &piece));
-            if frame::time(&piece) > self.cursor.newest_us && !is_repeated {
-                self.buffered.push(piece);
-                due = due.min(Instant::now() + GATHER);
+            let Some(Ok(entry)) = next else { return tokio::time::sleep_until(due).await };
+            let is_repeated = self.buffered.iter().any(|before| frame::is_repeated(before, &entry));
+            if frame::time(&entry) > self.cursor.newest_us && !is_repeated {
+                self.buffered.push(entry);
+                due = due.min(Instant::now() + BATCH_INTERVAL);
             }
         }
         self.live = Some(live);
         if self.buffered.len() >= BUFFER {
-            sleep(GATHER / 10).await;
+            sleep(BATCH_INTERVAL / 10).await;
         }
     }
 
@@ -204,12 +205,12 @@ impl Reader {
         'read: loop {
             let mut frames = self.open(false, &if whole { "all".to_owned() } else { tail.to_string() });
             let mut seeking = self.cursor.clone();
-            while let Some(piece) = next_frame(&mut frames).await? {
-                let time = frame::time(&piece);
+            while let Some(entry) = next_frame(&mut frames).await? {
+                let time = frame::time(&entry);
                 // Before the first line there is no cursor, and only the live stream can show a gap.
                 let missed_start = self.cursor.last.is_none()
                     && self.buffered.first().is_some_and(|first| frame::time(first) < time);
-                match seeking.seek(&piece) {
+                match seeking.seek(&entry) {
                     Position::Delivered => continue,
                     Position::AfterGap if !whole => {
                         // Docker 20.10 mixes up compressed files between concurrent reads, so this one ends first.
@@ -225,7 +226,7 @@ impl Reader {
                         self.mark_gap("the log was rotated").await;
                     }
                 }
-                self.deliver(piece).await;
+                self.deliver(entry).await;
             }
             return Ok(());
         }
@@ -245,17 +246,17 @@ impl Reader {
 
     async fn deliver_buffered(&mut self, before_us: u64) {
         let missing = self.cursor.newest_us + 1..before_us;
-        for piece in std::mem::take(&mut self.buffered) {
-            if missing.contains(&frame::time(&piece)) {
-                self.deliver(piece).await;
+        for entry in std::mem::take(&mut self.buffered) {
+            if missing.contains(&frame::time(&entry)) {
+                self.deliver(entry).await;
             }
         }
     }
 
-    async fn deliver(&mut self, piece: LogOutput) {
-        self.cursor.advance(&piece);
-        for line in frame::lines(&self.replica, piece) {
-            if line.ts_us >= self.since_us && self.filter.wants(&line) {
+    async fn deliver(&mut self, entry: LogOutput) {
+        self.cursor.advance(&entry);
+        for line in frame::lines(&self.replica, entry) {
+            if line.ts_us >= self.since_us && self.filter.matches(&line) {
                 // Dropping the receiver aborts this task.
                 let _ = self.out.send(line).await;
             }
@@ -280,9 +281,11 @@ impl Reader {
 /// The next frame of a read. A frame without a timestamp is an error message of the engine, and is skipped.
 async fn next_frame(frames: &mut Frames) -> Result<Option<LogOutput>, Error> {
     loop {
-        let next =
-            timeout(QUERY, frames.next()).await.map_err(|_| Error::RequestTimeoutError)?.transpose()?;
-        if next.as_ref().is_none_or(|piece| frame::time(piece) > 0) {
+        let next = timeout(QUERY_TIMEOUT, frames.next())
+            .await
+            .map_err(|_| Error::RequestTimeoutError)?
+            .transpose()?;
+        if next.as_ref().is_none_or(|entry| frame::time(entry) > 0) {
             return Ok(next);
         }
     }
@@ -294,15 +297,15 @@ mod tests {
     use super::*;
 
     fn reread(delivered: &[u8], read: &[u8]) -> Vec<Position> {
-        let piece =
+        let entry =
             |second: &u8| LogOutput::StdOut { message: format!("1970-01-01T00:00:0{second}Z x").into() };
         let mut cursor = Cursor::default();
-        delivered.iter().for_each(|second| cursor.advance(&piece(second)));
-        read.iter().map(|second| cursor.seek(&piece(second))).collect()
+        delivered.iter().for_each(|second| cursor.advance(&entry(second)));
+        read.iter().map(|second| cursor.seek(&entry(second))).collect()
     }
 
     #[test]
-    fn r45_what_was_seen_is_left_out_when_a_log_is_opened_anew() {
+    fn r45_delivered_lines_are_skipped_on_a_reread() {
         assert_eq!(reread(&[5, 8, 7], &[8, 7, 6, 9]), [Delivered, Delivered, Next, Next]);
         assert_eq!(reread(&[8, 8], &[8, 8, 8]), [Delivered, Delivered, Next]);
         assert_eq!(reread(&[], &[1]), [Next]);

@@ -1,23 +1,23 @@
-//! One piece of a log as the engine gives it: a time, a space, and a line, or a part of a line when it has no line end.
+//! Parses the engine's log frames: a timestamp, a space, and a line, or part of a line if it has no line ending.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bollard::container::LogOutput;
 use host_proto::id::ReplicaId;
-use host_proto::limits::LOG_LINE;
+use host_proto::limits::MAX_LOG_LINE_BYTES;
 use host_proto::message::{LogLine, LogStream};
 
 use crate::docker::timestamp;
 
-/// The lines of a piece: one, or several when it is longer than a line may be (R81).
+/// Converts a frame into one line, or several if it exceeds the line limit (R81).
 pub(super) fn lines(replica: &ReplicaId, frame: LogOutput) -> Vec<LogLine> {
     let stream = if matches!(frame, LogOutput::StdErr { .. }) { LogStream::Err } else { LogStream::Out };
     let bytes = frame.into_bytes();
-    let (ts_us, body) = timed(&bytes);
+    let (ts_us, body) = split_timestamp(&bytes);
     let (body, partial) = match body.strip_suffix(b"\n") {
         Some(line) => (line.strip_suffix(b"\r").unwrap_or(line), false),
-        // Engines cut lines at just this length, and some forget the line end of the last piece.
-        None => (body, body.len() >= LOG_LINE),
+        // The engine splits lines at exactly this length, and some versions omit the line ending of the last part.
+        None => (body, body.len() >= MAX_LOG_LINE_BYTES),
     };
     let line = |piece: &[u8], partial| {
         let (text, b64) = match std::str::from_utf8(piece) {
@@ -29,7 +29,7 @@ pub(super) fn lines(replica: &ReplicaId, frame: LogOutput) -> Vec<LogLine> {
     if body.is_empty() {
         return vec![line(body, partial)];
     }
-    let mut pieces = body.chunks(LOG_LINE).peekable();
+    let mut pieces = body.chunks(MAX_LOG_LINE_BYTES).peekable();
     let mut lines = Vec::with_capacity(1);
     while let Some(piece) = pieces.next() {
         lines.push(line(piece, partial || pieces.peek().is_some()));
@@ -37,25 +37,25 @@ pub(super) fn lines(replica: &ReplicaId, frame: LogOutput) -> Vec<LogLine> {
     lines
 }
 
-/// Whether a piece is the one before once more: engines tell the last line of a file again when they go on to the next
-/// file. No program writes two lines at the same nanosecond; pieces of one line can share their time and their text.
+/// Whether a frame duplicates the previous one: the engine repeats a file's last line when it moves on to the next
+/// file. No program writes two lines in the same nanosecond, but the parts of one line can share their time and text.
 pub(super) fn is_repeated(before: &LogOutput, piece: &LogOutput) -> bool {
     before == piece && piece.as_ref().ends_with(b"\n")
 }
 
-/// The timestamp of a piece in microseconds; 0 if it has none.
+/// Returns a frame's timestamp in microseconds, or 0 if it has none.
 pub(super) fn time(piece: &LogOutput) -> u64 {
-    timed(piece.as_ref()).0
+    split_timestamp(piece.as_ref()).0
 }
 
-/// The text of a piece, whatever its bytes are.
+/// Returns a frame's text, replacing invalid UTF-8.
 pub(super) fn text(frame: LogOutput) -> String {
     let bytes = frame.into_bytes();
-    String::from_utf8_lossy(timed(&bytes).1).trim_end().to_owned()
+    String::from_utf8_lossy(split_timestamp(&bytes).1).trim_end().to_owned()
 }
 
-/// Takes the time from the front. A piece without one keeps all its bytes.
-fn timed(bytes: &[u8]) -> (u64, &[u8]) {
+/// Splits off the leading timestamp. A frame without one is returned whole.
+fn split_timestamp(bytes: &[u8]) -> (u64, &[u8]) {
     let space = bytes.iter().take(40).position(|byte| *byte == b' ');
     let time = space.and_then(|at| timestamp::micros(std::str::from_utf8(&bytes[..at]).ok()?));
     match (space, time) {
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn r81_lines_keep_their_time_and_bytes_that_are_no_text_become_base64() {
+    fn r81_lines_keep_their_time_and_invalid_utf8_becomes_base64() {
         assert_eq!(read(b"1970-01-01T00:00:01.000000000Z hello world\n"), [text("hello world", false)]);
         assert_eq!(read(b"1970-01-01T00:00:01.000000000Z \r\n"), [text("", false)]);
         assert_eq!(read(b"1970-01-01T00:00:01.000000000Z no end"), [text("no end", false)]);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn r45_a_line_that_is_told_once_more_is_known_and_pieces_of_a_line_are_not_taken_for_that() {
+    fn r45_repeated_line_is_detected_but_identical_parts_are_not() {
         let out = |text: &'static str| LogOutput::StdOut { message: text.into() };
         let line = "1970-01-01T00:00:01.000000001Z same\n";
         assert!(is_repeated(&out(line), &out(line)));
@@ -102,12 +102,12 @@ mod tests {
     }
 
     #[test]
-    fn r81_a_long_line_comes_in_pieces() {
+    fn r81_long_line_is_split() {
         let mut bytes = b"1970-01-01T00:00:01.000000000Z ".to_vec();
-        bytes.extend(vec![b'x'; LOG_LINE + 10]);
+        bytes.extend(vec![b'x'; MAX_LOG_LINE_BYTES + 10]);
         bytes.push(b'\n');
-        assert_eq!(read(&bytes), [text(&"x".repeat(LOG_LINE), true), text(&"x".repeat(10), false)]);
+        assert_eq!(read(&bytes), [text(&"x".repeat(MAX_LOG_LINE_BYTES), true), text(&"x".repeat(10), false)]);
         bytes.truncate(bytes.len() - 11);
-        assert_eq!(read(&bytes), [text(&"x".repeat(LOG_LINE), true)]);
+        assert_eq!(read(&bytes), [text(&"x".repeat(MAX_LOG_LINE_BYTES), true)]);
     }
 }

@@ -1,4 +1,4 @@
-//! What a container may use and see of its host.
+//! Builds a container's `HostConfig`: resources, mounts and security options.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Component, Path, PathBuf};
@@ -8,13 +8,12 @@ use bollard::models::{
     MountVolumeOptions, ResourcesUlimits, RestartPolicy, RestartPolicyNameEnum,
 };
 use host_proto::DesiredState;
-use host_proto::desired::telemetry::{PROGRAM, Telemetry};
+use host_proto::desired::telemetry::{BINARY_PATH, Telemetry};
 use host_proto::desired::{self, MountSource, ReplicaSpec, Resources, Volume, VolumeKind};
 
 use super::{Networks, signed};
 use crate::docker::EngineOptions;
 
-/// What the engine is told about resources, mounts and rights.
 pub(super) fn config(
     options: &EngineOptions,
     desired: &DesiredState,
@@ -25,12 +24,12 @@ pub(super) fn config(
     let mounts = spec
         .mounts
         .iter()
-        .map(|one| mount(options, desired, one, host_access))
+        .map(|item| mount(options, desired, item, host_access))
         .chain(crate::files::start_gate::mount(&options.files, spec).map(Ok))
         .chain(supervisor(options, spec).map(Ok))
         .collect::<Result<Vec<_>, _>>()?;
     let security = &spec.security;
-    let names = Names::of(desired, spec, networks);
+    let dns = DnsSettings::new(desired, spec, networks);
     let network_mode =
         networks.first().map_or_else(|| "none".to_owned(), |(network, _)| network.name.clone());
     Ok(HostConfig {
@@ -39,11 +38,11 @@ pub(super) fn config(
         restart_policy: Some(restart(&spec.restart)),
         log_config: Some(log(&spec.logging)),
         init: Some(spec.init),
-        dns: names.servers,
-        dns_search: names.search,
-        extra_hosts: listed(&spec.extra_hosts),
-        cap_add: listed(&security.cap_add),
-        cap_drop: listed(&security.cap_drop),
+        dns: dns.servers,
+        dns_search: dns.search,
+        extra_hosts: non_empty(&spec.extra_hosts),
+        cap_add: non_empty(&security.cap_add),
+        cap_drop: non_empty(&security.cap_drop),
         readonly_rootfs: Some(security.read_only_root),
         security_opt: security.no_new_privileges.then(|| vec!["no-new-privileges".to_owned()]),
         sysctls: (!security.sysctls.is_empty()).then(|| security.sysctls.clone().into_iter().collect()),
@@ -51,7 +50,7 @@ pub(super) fn config(
     })
 }
 
-fn listed(texts: &[String]) -> Option<Vec<String>> {
+fn non_empty(texts: &[String]) -> Option<Vec<String>> {
     (!texts.is_empty()).then(|| texts.to_vec())
 }
 
@@ -62,7 +61,7 @@ fn resources(resources: &Resources) -> HostConfig {
         hard: Some(limit.hard),
     });
     HostConfig {
-        // The engine counts in billionths of a processor.
+        // The engine uses nano-CPUs.
         nano_cpus: resources.cpu_millis.map(|millis| signed(millis.saturating_mul(1_000_000))),
         memory: resources.memory_bytes.map(signed),
         memory_swap: resources.memory_swap_bytes.map(signed),
@@ -74,19 +73,19 @@ fn resources(resources: &Resources) -> HostConfig {
     }
 }
 
-/// Whom a container asks for names: the gateways of its networks, where the host answers (R57).
-struct Names {
+/// A container's DNS settings. Its servers are the gateways of its networks, where the host answers (R57).
+struct DnsSettings {
     servers: Option<Vec<String>>,
     search: Option<Vec<String>>,
 }
 
-impl Names {
-    fn of(desired: &DesiredState, spec: &ReplicaSpec, networks: &Networks<'_>) -> Self {
-        let answered: Vec<_> = networks.iter().filter(|(network, _)| network.internal_dns).collect();
-        let servers: Vec<String> = answered.iter().map(|(network, _)| network.gateway.to_string()).collect();
+impl DnsSettings {
+    fn new(desired: &DesiredState, spec: &ReplicaSpec, networks: &Networks<'_>) -> Self {
+        let with_dns: Vec<_> = networks.iter().filter(|(network, _)| network.internal_dns).collect();
+        let servers: Vec<String> = with_dns.iter().map(|(network, _)| network.gateway.to_string()).collect();
         // Its own project, not that of a shared network: `db` means its own database first.
         let mut search =
-            Vec::from_iter(answered.first().map(|_| format!("{}.{}", spec.project, desired.dns.domain)));
+            Vec::from_iter(with_dns.first().map(|_| format!("{}.{}", spec.project, desired.dns.domain)));
         if !search.is_empty() && !spec.engine.host_config.contains_key("DnsSearch") {
             search.extend(crate::dns::host_search_domains());
         }
@@ -107,12 +106,12 @@ fn restart(restart: &desired::Restart) -> RestartPolicy {
         }
         desired::RestartPolicy::No => RestartPolicyNameEnum::NO,
     };
-    let counts = name == RestartPolicyNameEnum::ON_FAILURE;
-    let maximum_retry_count = restart.max_retries.filter(|_| counts).map(i64::from);
+    let has_retry_limit = name == RestartPolicyNameEnum::ON_FAILURE;
+    let maximum_retry_count = restart.max_retries.filter(|_| has_retry_limit).map(i64::from);
     RestartPolicy { name: Some(name), maximum_retry_count }
 }
 
-/// The `local` driver with our limits (R45): bounded, quick, and its files are nobody's business.
+/// Configures the `local` log driver with size limits (R45). It is fast, and nothing else reads its files.
 fn log(logging: &desired::Logging) -> HostConfigLogConfig {
     let files = logging.max_files.max(1);
     let config = HashMap::from([
@@ -135,7 +134,7 @@ fn mount(
     Ok(match &mount.source {
         MountSource::Volume { volume_id } => {
             let volume = desired.volume(volume_id).ok_or_else(|| format!("volume {volume_id} not found"))?;
-            // Again at each container: what a path leads to may be another thing than when the volume was made.
+            // Check again for each container, because a path may resolve differently than when the volume was created.
             volume_options(options, volume, host_access)?;
             let (no_copy, subpath) = (Some(mount.options.no_copy), mount.options.subpath.clone());
             let volume_options = (!mount.options.is_empty()).then(|| MountVolumeOptions {
@@ -147,8 +146,8 @@ fn mount(
         }
         MountSource::File { file_id } => {
             let file = desired.file(file_id).ok_or_else(|| format!("file {file_id} not found"))?;
-            let place = options.files.of(file).to_string_lossy().into_owned();
-            Mount { read_only: Some(true), ..bind(base, place) }
+            let source = options.files.path_of(file).to_string_lossy().into_owned();
+            Mount { read_only: Some(true), ..bind(base, source) }
         }
         MountSource::Tmpfs { size_bytes } => {
             let tmpfs = MountTmpfsOptions {
@@ -174,7 +173,7 @@ fn mount(
 /// A Collector runs under this host's own binary. That is public and mounted read-only, so it needs no host access.
 fn supervisor(options: &EngineOptions, spec: &ReplicaSpec) -> Option<Mount> {
     let program = options.program.as_ref().filter(|_| spec.telemetry == Some(Telemetry::Collector))?;
-    let base = Mount { target: Some(PROGRAM.to_owned()), read_only: Some(true), ..Mount::default() };
+    let base = Mount { target: Some(BINARY_PATH.to_owned()), read_only: Some(true), ..Mount::default() };
     Some(bind(base, program.to_string_lossy().into_owned()))
 }
 
@@ -208,35 +207,35 @@ fn host_path(
     check(path)
 }
 
-/// The options of a volume as the engine is given them: a path of the host is what it leads to, and has to be allowed.
+/// Returns a volume's driver options. A host path is resolved and must be allowed.
 pub(in crate::docker) fn volume_options(
     options: &EngineOptions,
     volume: &Volume,
     host_access: bool,
 ) -> Result<BTreeMap<String, String>, String> {
-    let mut given = volume.options.clone();
+    let mut resolved = volume.options.clone();
     match volume.kind() {
         _ if host_access => {}
         _ if volume.driver != "local" => {
             return Err(format!("volume driver {} needs host access", volume.driver));
         }
         VolumeKind::HostPath(path) => {
-            given.insert("device".to_owned(), allowed_path(&options.allow_host_paths, path)?);
+            resolved.insert("device".to_owned(), allowed_path(&options.allow_host_paths, path)?);
         }
-        VolumeKind::Refused(why) => return Err(format!("the volume {}: {why}", volume.name)),
+        VolumeKind::Refused(reason) => return Err(format!("the volume {}: {reason}", volume.name)),
         VolumeKind::Directory | VolumeKind::Memory | VolumeKind::Remote => {}
     }
-    Ok(given)
+    Ok(resolved)
 }
 
-/// Where a path leads, if that lies at or below one that is allowed. Links are followed first: whoever may write below an
-/// allowed path can make one to anywhere.
+/// Resolves a path and checks that it is at or below an allowed one. Symbolic links are resolved first, because anyone
+/// who can write below an allowed path can link to anywhere.
 fn allowed_path(allowed: &[PathBuf], path: &str) -> Result<String, String> {
     let refused = || format!("this host's agent does not allow mounting {path}; see its --allow-host-path");
-    let plain = |path: &Path| {
+    let is_normalized = |path: &Path| {
         path.is_absolute() && path.components().all(|part| !matches!(part, Component::ParentDir))
     };
-    let below = |path: &Path, root: &PathBuf| plain(path) && path.starts_with(root);
+    let below = |path: &Path, root: &PathBuf| is_normalized(path) && path.starts_with(root);
     if !allowed.iter().any(|root| below(Path::new(path), root)) {
         return Err(refused());
     }
@@ -253,9 +252,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_paths_are_mounted_only_below_what_the_operator_allows_and_by_where_they_lead() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |path: &str| folder.path().join(path).to_string_lossy().into_owned();
+    fn host_paths_must_resolve_below_an_allowed_path() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |path: &str| dir.path().join(path).to_string_lossy().into_owned();
         for path in ["data/app", "database"] {
             std::fs::create_dir_all(at(path)).unwrap();
         }
@@ -264,7 +263,7 @@ mod tests {
         link("app", "data/in");
         link(&at("data"), "other-name");
         let allowed = [PathBuf::from(at("data"))];
-        for (path, leads_to) in [
+        for (path, resolves_to) in [
             ("data", Some("data")),
             ("data/app", Some("data/app")),
             ("data/in", Some("data/app")),
@@ -275,7 +274,7 @@ mod tests {
             ("other-name", None),
             ("data/nothing", None),
         ] {
-            assert_eq!(allowed_path(&allowed, &at(path)).ok(), leads_to.map(at), "{path}");
+            assert_eq!(allowed_path(&allowed, &at(path)).ok(), resolves_to.map(at), "{path}");
         }
         assert!(allowed_path(&allowed, "data").is_err() && allowed_path(&allowed, "/").is_err());
         assert_eq!(allowed_path(&[at("other-name").into()], &at("other-name/app")).unwrap(), at("data/app"));

@@ -1,15 +1,15 @@
-//! A replica with everything, compared with what the engine is asked for.
+//! Compares replica specifications with the resulting create requests.
 
 use serde_json::{Value, json};
 
 use super::*;
-use crate::docker::FilePlaces;
+use crate::docker::FileDirs;
 
 fn options() -> EngineOptions {
     EngineOptions {
         socket: "/run/docker.sock".into(),
         host: "hst_1".parse().unwrap(),
-        files: FilePlaces { files: "/var/lib/5050/files".into(), secrets: "/run/5050/secrets".into() },
+        files: FileDirs { files: "/var/lib/5050/files".into(), secrets: "/run/5050/secrets".into() },
         allow_host_paths: vec!["/usr".into()],
         host_access_file: None,
         program: None,
@@ -42,17 +42,17 @@ fn state(replica: Value) -> DesiredState {
     .unwrap()
 }
 
-fn asked(replica: Value, minor: u16) -> Result<Request, String> {
+fn build_request(replica: Value, minor: u16) -> Result<Request, String> {
     let state = state(replica);
     request(&options(), ApiVersion { major: 1, minor }, &state, &state.replicas[0], "nginx:1".to_owned())
 }
 
 fn body(replica: Value) -> Value {
-    serde_json::to_value(asked(replica, 41).unwrap().body).unwrap()
+    serde_json::to_value(build_request(replica, 41).unwrap().body).unwrap()
 }
 
 #[test]
-fn everything_of_a_replica_is_asked_for() {
+fn request_includes_every_replica_option() {
     let body = body(json!({
         "command": ["serve"], "entrypoint": ["/app"], "workdir": "/w", "user": "1:2", "hostname": "web",
         "env": {"A": "1", "B": "2"},
@@ -92,8 +92,8 @@ fn everything_of_a_replica_is_asked_for() {
     let check = json!({"Test": ["CMD", "true"], "Interval": 1_000_000_000, "Timeout": 500_000_000,
                        "StartPeriod": 2_000_000_000_i64, "Retries": 4});
     assert_eq!(body["Healthcheck"], check);
-    let ends = json!({"muster-shop-back-1": {"IPAMConfig": {"IPv4Address": "10.208.4.7"}}});
-    assert_eq!(body["NetworkingConfig"]["EndpointsConfig"], ends);
+    let endpoints = json!({"muster-shop-back-1": {"IPAMConfig": {"IPv4Address": "10.208.4.7"}}});
+    assert_eq!(body["NetworkingConfig"]["EndpointsConfig"], endpoints);
     assert_eq!(host["NetworkMode"], "muster-shop-back-1");
     assert_eq!(host["Dns"], json!(["10.208.4.1", "10.208.5.1"]));
     assert_eq!(
@@ -128,20 +128,28 @@ fn everything_of_a_replica_is_asked_for() {
 }
 
 #[test]
-fn the_second_network_waits_for_the_container_and_the_first_is_the_way_out() {
+fn first_network_has_the_default_route_and_others_attach_later() {
     let networks = json!({"networks": [
         {"network_id": "net_2", "ip": "10.208.5.7"}, {"network_id": "net_1", "ip": "10.208.4.7"},
     ]});
-    let request = asked(networks.clone(), 48).unwrap();
+    let request = build_request(networks.clone(), 48).unwrap();
     let first = &request.body.networking_config.unwrap().endpoints_config.unwrap()["muster-shop-front-2"];
     assert_eq!(first.gw_priority, Some(1));
-    assert_eq!(request.more.len(), 1);
-    assert_eq!((request.more[0].0.as_str(), request.more[0].1.gw_priority), ("muster-shop-back-1", None));
-    assert!(serde_json::to_string(&asked(networks, 41).unwrap().body).unwrap().find("GwPriority").is_none());
+    assert_eq!(request.extra_networks.len(), 1);
+    assert_eq!(
+        (request.extra_networks[0].0.as_str(), request.extra_networks[0].1.gw_priority),
+        ("muster-shop-back-1", None)
+    );
+    assert!(
+        serde_json::to_string(&build_request(networks, 41).unwrap().body)
+            .unwrap()
+            .find("GwPriority")
+            .is_none()
+    );
 }
 
 #[test]
-fn an_engine_checks_nothing_where_the_host_does() {
+fn engine_health_check_is_disabled_for_agent_run_checks() {
     let test = |health: Value| body(json!({"health": health}))["Healthcheck"]["Test"].clone();
     assert_eq!(test(json!({"check": "tcp", "port": 80})), json!(["NONE"]));
     assert_eq!(test(json!({"check": "http", "port": 80, "path": "/"})), json!(["NONE"]));
@@ -157,12 +165,12 @@ fn a_replica_without_a_network_has_none() {
 }
 
 #[test]
-fn what_the_state_does_not_hold_is_an_error_that_names_it() {
-    let mount = |mount: Value| asked(json!({"mounts": [mount]}), 41).unwrap_err();
+fn missing_volume_file_or_network_is_named_in_the_error() {
+    let mount = |mount: Value| build_request(json!({"mounts": [mount]}), 41).unwrap_err();
     assert!(mount(json!({"type": "volume", "volume_id": "vol_9", "target": "/"})).contains("vol_9"));
     assert!(mount(json!({"type": "file", "file_id": "fil_9", "target": "/"})).contains("fil_9"));
     assert!(mount(json!({"type": "host_path", "path": "/etc", "target": "/x"})).contains("/etc"));
-    let network = asked(json!({"networks": [{"network_id": "net_9", "ip": "10.0.0.1"}]}), 41);
+    let network = build_request(json!({"networks": [{"network_id": "net_9", "ip": "10.0.0.1"}]}), 41);
     assert!(network.unwrap_err().contains("net_9"));
 }
 
@@ -178,15 +186,15 @@ fn overrides_reach_the_request_only_with_both_permissions() {
         "StorageOpt": {"size": "1G"}, "VolumesFrom": ["other"], "MaskedPaths": [], "ReadonlyPaths": [],
     });
     let file = tempfile::NamedTempFile::new().unwrap();
-    let ask = |deployment: bool, host: bool| {
+    let build = |deployment: bool, host: bool| {
         let state = state(json!({"engine": {"host_config": fields}, "host_access": deployment}));
         let options = EngineOptions { host_access_file: host.then(|| file.path().to_owned()), ..options() };
         request(&options, ApiVersion::NEWEST, &state, &state.replicas[0], String::new())
     };
-    for refused in [ask(true, false), ask(false, true)] {
+    for refused in [build(true, false), build(false, true)] {
         assert!(refused.unwrap_err().contains("needs host access"));
     }
-    let body = serde_json::to_value(ask(true, true).unwrap().body).unwrap();
+    let body = serde_json::to_value(build(true, true).unwrap().body).unwrap();
     for (field, value) in fields.as_object().unwrap() {
         assert_eq!(body["HostConfig"][field], *value, "{field}");
     }
@@ -208,7 +216,7 @@ fn a_json_file_log_with_other_options_is_rotated_too() {
 fn an_image_with_its_own_init_system_is_process_one() {
     for (entrypoint, init) in [("/init", false), ("/lib/systemd/systemd", false), ("/app/db-init", true)] {
         let image = serde_json::from_value(json!({"Entrypoint": [entrypoint]})).unwrap();
-        let mut body = asked(json!({}), 41).unwrap().body;
+        let mut body = build_request(json!({}), 41).unwrap().body;
         crate::docker::Engine::adapt_to_image(&image, &state(json!({})).replicas[0], &mut body);
         assert_eq!(body.host_config.unwrap().init, Some(init), "{entrypoint}");
     }
@@ -217,33 +225,33 @@ fn an_image_with_its_own_init_system_is_process_one() {
 #[test]
 fn capabilities_that_reach_the_host_need_both_permissions() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let ask = |capability: &str, deployment: bool, host: bool| {
+    let build = |capability: &str, deployment: bool, host: bool| {
         let state = state(json!({"security": {"cap_add": [capability]}, "host_access": deployment}));
         let options = EngineOptions { host_access_file: host.then(|| file.path().to_owned()), ..options() };
         request(&options, ApiVersion::NEWEST, &state, &state.replicas[0], String::new()).map(drop)
     };
     for name in ["ALL", "SYS_MODULE", "cap_sys_admin", "DAC_READ_SEARCH", "SYS_TIME", "NOT_YET_INVENTED"] {
-        for refused in [ask(name, true, false), ask(name, false, true)] {
+        for refused in [build(name, true, false), build(name, false, true)] {
             assert!(refused.unwrap_err().contains(&format!("cap_add: {name} needs host access")));
         }
-        assert_eq!(ask(name, true, true), Ok(()));
+        assert_eq!(build(name, true, true), Ok(()));
     }
     for name in ["NET_ADMIN", "cap_net_raw", "IPC_LOCK"] {
-        assert_eq!(ask(name, false, false), Ok(()));
+        assert_eq!(build(name, false, false), Ok(()));
     }
 }
 
 #[test]
 fn joining_a_namespace_that_reaches_the_host_needs_host_access() {
-    let ask = |field: &str, target: Value| {
+    let build = |field: &str, target: Value| {
         let mut state =
             state(json!({"engine": {"host_config": {field: "service:a"}}, "joins": {"a": "rep_2"}}));
         let other = json!({"replica_id": "rep_2", "host_access": true, "engine": {"host_config": target}});
         state.replicas.extend(self::state(other).replicas);
         request(&options(), ApiVersion::NEWEST, &state, &state.replicas[0], String::new()).map(drop)
     };
-    for refused in [ask("NetworkMode", json!({"NetworkMode": "host"})), ask("PidMode", json!({}))] {
+    for refused in [build("NetworkMode", json!({"NetworkMode": "host"})), build("PidMode", json!({}))] {
         assert!(refused.unwrap_err().contains("a namespace of a needs host access"));
     }
-    assert_eq!(ask("NetworkMode", json!({"Privileged": true})), Ok(()));
+    assert_eq!(build("NetworkMode", json!({"Privileged": true})), Ok(()));
 }

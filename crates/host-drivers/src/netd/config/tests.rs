@@ -1,4 +1,4 @@
-//! What of a desired state reaches netd.
+//! Which parts of a desired state reach netd.
 
 use host_proto::desired::{Attachment, Egress, Network as Desired};
 use serde_json::json;
@@ -69,9 +69,9 @@ fn state() -> DesiredState {
 }
 
 #[test]
-fn names_and_ports_reach_netd_and_no_secret_does() {
+fn config_has_dns_and_ports_but_no_secrets() {
     let state = state();
-    let config = Config::of(&state, "10.208.0.0/12".parse().unwrap());
+    let config = Config::from_state(&state, "10.208.0.0/12".parse().unwrap());
     let networks: Vec<_> =
         config.networks.iter().map(|network| (network.id.as_str(), network.names)).collect();
     assert_eq!(networks, [("net_1", true), ("net_2", false)]);
@@ -88,24 +88,24 @@ fn names_and_ports_reach_netd_and_no_secret_does() {
 }
 
 #[test]
-fn an_address_is_known_as_long_as_something_should_have_it() {
-    let config = Config::of(&state(), "10.208.0.0/12".parse().unwrap());
-    let known = |ip: [u8; 4]| config.knows(ip.into());
+fn address_is_known_while_a_replica_or_upstream_has_it() {
+    let config = Config::from_state(&state(), "10.208.0.0/12".parse().unwrap());
+    let known = |ip: [u8; 4]| config.has_address(ip.into());
     assert!(known([10, 208, 1, 2]) && known([10, 208, 1, 3]) && known([10, 209, 0, 9]));
-    assert!(!known([10, 208, 1, 4]) && !config.knows("::1".parse().unwrap()));
+    assert!(!known([10, 208, 1, 4]) && !config.has_address("::1".parse().unwrap()));
 }
 
 #[test]
-fn those_who_leave_keep_their_names_and_nothing_leads_to_them() {
+fn departing_replicas_keep_dns_but_get_no_traffic() {
     let range = "10.208.0.0/12".parse().unwrap();
-    let before = Config::of(&state(), range);
+    let before = Config::from_state(&state(), range);
     let mut after = DesiredState::empty("e", 2);
     after.networks = vec![desired(4, "10.208.2.0/24")];
-    let moved = Config::of(&after, range);
-    let leaving = moved.clone().while_leaving(&before);
+    let moved = Config::from_state(&after, range);
+    let leaving = moved.clone().with_departing(&before);
     assert_eq!((&leaving.routes, &leaving.dns), (&moved.routes, &moved.dns));
     assert_eq!(leaving.members, before.members);
     let names: Vec<_> = leaving.networks.iter().map(|it| it.id.as_str()).collect();
     assert_eq!(names, ["net_4", "net_1"], "where net_2 was is another one now");
-    assert_eq!(before.clone().while_leaving(&before), before);
+    assert_eq!(before.clone().with_departing(&before), before);
 }

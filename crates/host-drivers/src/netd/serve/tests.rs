@@ -1,4 +1,4 @@
-//! netd as the agent sees it: over its socket.
+//! Tests netd through its control socket, as the agent uses it.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -14,12 +14,12 @@ use tokio::time::timeout;
 use super::*;
 use crate::netd::Client;
 
-const SOON: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Running {
-    folder: TempDir,
+    dir: TempDir,
     client: Client,
-    end: oneshot::Sender<()>,
+    shutdown: oneshot::Sender<()>,
     task: JoinHandle<Result<(), NetdError>>,
 }
 
@@ -40,32 +40,36 @@ fn route(listen: SocketAddr, upstream: SocketAddr) -> Route {
 }
 
 async fn start(config: Config) -> Running {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("netd.sock");
-    // A file that an earlier one left behind is no hindrance.
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("netd.sock");
+    // A stale socket file must not prevent startup.
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
-    let (end, ended) = oneshot::channel::<()>();
+    let (shutdown, shutdown_rx) = oneshot::channel::<()>();
     let options =
         Options { dns_port: Some(0), drain: Duration::from_secs(20), ..Options::new(&socket, config) };
     let task = tokio::spawn(serve(options, async {
-        let _ = ended.await;
+        let _ = shutdown_rx.await;
     }));
     let client = Client::new(&socket);
     until_async("it is up", async || client.status().await.is_ok()).await;
-    Running { folder, client, end, task }
+    Running { dir, client, shutdown, task }
 }
 
 #[tokio::test]
-async fn it_serves_what_it_was_started_with_and_then_what_it_is_told() {
+async fn serves_initial_config_then_applies_updates() {
     let upstream = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let at = upstream.local_addr().unwrap();
-    let running = start(config(vec![route("127.0.0.31:0".parse().unwrap(), at)])).await;
+    let upstream_addr = upstream.local_addr().unwrap();
+    let running = start(config(vec![route("127.0.0.31:0".parse().unwrap(), upstream_addr)])).await;
     let status = running.client.status().await.unwrap();
     assert_eq!(status.pid, process::id());
     let first = status.items[0].address.unwrap();
     assert!(TcpStream::connect(first).await.is_ok());
 
-    let items = running.client.set(&config(vec![route("127.0.0.32:0".parse().unwrap(), at)])).await.unwrap();
+    let items = running
+        .client
+        .set(&config(vec![route("127.0.0.32:0".parse().unwrap(), upstream_addr)]))
+        .await
+        .unwrap();
     assert_eq!((items[0].section, items[0].id.as_str(), &items[0].error), (Section::Routes, "rte_1", &None));
     assert!(TcpStream::connect(items[0].address.unwrap()).await.is_ok());
     assert!(TcpStream::connect(first).await.is_err());
@@ -73,8 +77,8 @@ async fn it_serves_what_it_was_started_with_and_then_what_it_is_told() {
 
 #[tokio::test]
 async fn state_2_routes_are_applied_before_dns() {
-    let at = "127.0.0.36:0".parse().unwrap();
-    let mut config = config(vec![route(at, at)]);
+    let address = "127.0.0.36:0".parse().unwrap();
+    let mut config = config(vec![route(address, address)]);
     config.networks = serde_json::from_value(serde_json::json!([{
         "id": "net_1", "project_id": "prj_1", "project": "shop",
         "subnet": "127.208.7.0/24", "gateway": "127.208.7.1", "names": true,
@@ -87,7 +91,7 @@ async fn state_2_routes_are_applied_before_dns() {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_told_and_tried_again_without_being_asked() {
+async fn port_in_use_is_reported_and_retried() {
     let foreign = TcpListener::bind("127.0.0.33:0").await.unwrap();
     let taken = foreign.local_addr().unwrap();
     let running = start(config(vec![route(taken, taken)])).await;
@@ -99,10 +103,10 @@ async fn a_taken_port_is_told_and_tried_again_without_being_asked() {
 }
 
 #[tokio::test]
-async fn there_is_one_netd_and_its_socket_is_for_its_user_only() {
+async fn second_instance_is_rejected_and_socket_is_private() {
     use std::os::unix::fs::PermissionsExt as _;
     let running = start(config(vec![])).await;
-    let socket = running.folder.path().join("netd.sock");
+    let socket = running.dir.path().join("netd.sock");
     assert_eq!(std::fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o600);
     let second = serve(Options::new(&socket, config(vec![])), std::future::pending()).await;
     assert!(matches!(second, Err(NetdError::Socket { .. })));
@@ -110,29 +114,29 @@ async fn there_is_one_netd_and_its_socket_is_for_its_user_only() {
 }
 
 #[tokio::test]
-async fn what_is_no_request_is_answered_with_an_error() {
+async fn invalid_request_returns_error() {
     let running = start(config(vec![])).await;
-    let mut stream = UnixStream::connect(running.folder.path().join("netd.sock")).await.unwrap();
+    let mut stream = UnixStream::connect(running.dir.path().join("netd.sock")).await.unwrap();
     stream.write_all(b"{\"format\": \"disk\"}\n").await.unwrap();
-    let mut answer = String::new();
-    timeout(SOON, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
-    assert!(answer.starts_with("{\"error\":"), "{answer}");
+    let mut response = String::new();
+    timeout(TIMEOUT, stream.read_to_string(&mut response)).await.unwrap().unwrap();
+    assert!(response.starts_with("{\"error\":"), "{response}");
 }
 
 #[tokio::test]
-async fn told_to_end_it_closes_its_ports_and_lets_connections_end() {
+async fn shutdown_closes_ports_and_drains_connections() {
     let upstream = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let at = upstream.local_addr().unwrap();
-    let running = start(config(vec![route("127.0.0.34:0".parse().unwrap(), at)])).await;
+    let upstream_addr = upstream.local_addr().unwrap();
+    let running = start(config(vec![route("127.0.0.34:0".parse().unwrap(), upstream_addr)])).await;
     let address = running.client.status().await.unwrap().items[0].address.unwrap();
     let mut client = TcpStream::connect(address).await.unwrap();
     let (mut replica, _) = upstream.accept().await.unwrap();
-    running.end.send(()).unwrap();
+    running.shutdown.send(()).unwrap();
     until_async("the port is closed", async || TcpStream::connect(address).await.is_err()).await;
     assert!(!running.task.is_finished(), "it waits for what goes on");
     replica.write_all(b"x").await.unwrap();
     assert_eq!(client.read_u8().await.unwrap(), b'x');
     drop((client, replica));
-    timeout(SOON, running.task).await.unwrap().unwrap().unwrap();
+    timeout(TIMEOUT, running.task).await.unwrap().unwrap().unwrap();
     assert!(running.client.status().await.is_err());
 }

@@ -49,7 +49,8 @@ async fn set(
 ) -> Result<Json<DnsProviderState>, ApiError> {
     caller.require(Role::Admin)?;
     let secret = Secret::new(body.secret.trim());
-    let provider = read(body.provider, &secret).map_err(|why| ApiError::unprocessable(None, why))?;
+    let provider =
+        validate_provider(body.provider, &secret).map_err(|reason| ApiError::unprocessable(None, reason))?;
     let sealed = context.sealer.seal(DnsProvider::SEALED_AS, secret.expose().as_bytes());
     let sealed = sealed.map_err(|error| ApiError::internal(&error))?;
     replace(&context, &caller, "dns-provider.set", Some((provider, sealed))).await?;
@@ -75,8 +76,8 @@ async fn replace(
     let decide = |rows: &IngressRows| {
         let old = &rows.settings.dns;
         let entry = caller.entry(action, "ingress/dns-provider").with(Some(json!(old)), Some(json!(dns)));
-        let concerns = |name: &str| old.iter().chain(&dns).any(|it| it.zone_of(name).is_some());
-        let restarted = rows.orders.iter().filter(|it| concerns(&it.name));
+        let is_affected = |name: &str| old.iter().chain(&dns).any(|it| it.zone_of(name).is_some());
+        let restarted = rows.orders.iter().filter(|it| is_affected(&it.name));
         let mut writes: Vec<_> = restarted.map(|it| IngressWrite::RemoveOrder(it.name.clone())).collect();
         writes.push(IngressWrite::DnsSecret(secret, clock::now()));
         writes.push(IngressWrite::Settings(Settings { dns, ..rows.settings.clone() }));
@@ -85,7 +86,7 @@ async fn replace(
     context.services.ingress.update(decide).await
 }
 
-fn read(new: api::ingress::DnsProvider, secret: &Secret) -> Result<DnsProvider, String> {
+fn validate_provider(new: api::ingress::DnsProvider, secret: &Secret) -> Result<DnsProvider, String> {
     let kind = from_value(json!(new.kind)).map_err(|_| "the provider must be rfc2136, cloudflare or hook")?;
     if !(1..=MAX_ZONES).contains(&new.zones.len()) {
         return Err(format!("give 1 to {MAX_ZONES} zones of the provider, such as example.com"));

@@ -15,7 +15,7 @@ use server_base::http::problem::ApiError;
 use url::Url;
 
 const MAX_RANGES: usize = 256;
-/// Of users, response headers and copied headers.
+/// Maximum number of users, response headers or copied headers.
 const MAX_ITEMS: usize = 32;
 const MAX_TEXT: usize = 4096;
 /// Headers that frame or route a message.
@@ -25,18 +25,18 @@ const PROTOCOL_HEADERS: [&str; 8] =
 const PROXY_HEADERS: [&str; 6] =
     ["cookie", "x-forwarded-for", "x-forwarded-host", "x-forwarded-prefix", "x-forwarded-proto", "x-real-ip"];
 
-/// All users, each with a new hash or none.
+/// All users, each with a password hash if the password changes.
 pub(super) type Users = Option<BTreeMap<String, Option<Secret>>>;
 
 fn invalid(field: &'static str) -> impl Fn(String) -> ApiError {
-    move |why| ApiError::unprocessable(Some(field.to_owned()), why)
+    move |reason| ApiError::unprocessable(Some(field.to_owned()), reason)
 }
 
 fn at_most(count: usize, limit: usize) -> Result<(), String> {
     if count > limit { Err(format!("at most {limit} entries are allowed")) } else { Ok(()) }
 }
 
-/// Slow, so it is done before ingress state is locked.
+/// Hashes the passwords. This is slow, so call it before locking ingress state.
 pub(super) async fn hash(users: Option<Vec<BasicAuthUser>>) -> Result<Users, ApiError> {
     let Some(users) = users else { return Ok(None) };
     let hashed = tokio::task::spawn_blocking(move || hash_all(users)).await;
@@ -64,29 +64,30 @@ fn hash_all(users: Vec<BasicAuthUser>) -> Result<BTreeMap<String, Option<Secret>
 
 pub(super) fn apply(mut stored: Rules, change: DomainRulesChange, users: Users) -> Result<Rules, ApiError> {
     stored.inherit = change.inherit.unwrap_or(stored.inherit);
-    let own = &mut stored.access;
+    let access = &mut stored.access;
     if let Some(target) = change.redirect {
-        own.redirect = redirect(&target, &stored.name).map_err(invalid("redirect"))?;
+        access.redirect = redirect(&target, &stored.name).map_err(invalid("redirect"))?;
     }
     if let Some(texts) = change.allow {
         let ranges =
             at_most(texts.len(), MAX_RANGES).and_then(|()| texts.iter().map(|it| range(it)).collect());
-        own.allow = ranges.map_err(invalid("allow"))?;
+        access.allow = ranges.map_err(invalid("allow"))?;
     }
     if let Some(users) = users {
-        let user =
-            |(name, hash): (String, Option<Secret>)| match hash.or_else(|| own.users.get(&name).cloned()) {
-                Some(hash) => Ok((name, hash)),
-                None => Err(format!("the new user {name} needs a password")),
-            };
-        own.users = users.into_iter().map(user).collect::<Result<_, _>>().map_err(invalid("users"))?;
+        let user = |(name, hash): (String, Option<Secret>)| match hash
+            .or_else(|| access.users.get(&name).cloned())
+        {
+            Some(hash) => Ok((name, hash)),
+            None => Err(format!("the new user {name} needs a password")),
+        };
+        access.users = users.into_iter().map(user).collect::<Result<_, _>>().map_err(invalid("users"))?;
     }
     if let Some(auth) = change.forward_auth {
-        own.forward_auth = forward_auth(auth).map_err(invalid("forward_auth"))?;
+        access.forward_auth = forward_auth(auth).map_err(invalid("forward_auth"))?;
     }
     if let Some(all) = change.headers {
         let headers = at_most(all.len(), MAX_ITEMS).and_then(|()| all.iter().map(header).collect());
-        own.headers = headers.map_err(invalid("headers"))?;
+        access.headers = headers.map_err(invalid("headers"))?;
     }
     Ok(stored)
 }

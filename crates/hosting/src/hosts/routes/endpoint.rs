@@ -1,5 +1,5 @@
-//! /api/agent/v1: where machines become hosts and hosts connect. No session and no API token opens anything here, a join
-//! token or a host token does.
+//! /api/agent/v1: the endpoint where hosts join and connect. It accepts only join tokens and host tokens, not sessions
+//! or API tokens.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use host_proto::Trim;
 use host_proto::id::HostId;
 use host_proto::join::{
-    JoinAnswer, JoinError, JoinRequest, MAX_JOIN, MeshAddress, RegistryAddress, TrustAnchor,
+    JoinError, JoinRequest, JoinResponse, MAX_JOIN, MeshAddress, RegistryAddress, TrustAnchor,
 };
 use host_proto::secret::Secret;
 use model::TokenHash;
@@ -19,60 +19,62 @@ use server_base::clock;
 use server_base::http::client_address::Client;
 use server_base::http::problem::ApiError;
 use server_base::http::request::PathPart;
-use store::{Actor, ActorKind, AuditEntry, JoinAttempt, Joined};
+use store::{Actor, ActorKind, AuditEntry, JoinAttempt, JoinOutcome};
 use tokio::time::Instant;
 use tokio_util::io::ReaderStream;
 
 use crate::context::Context;
-use crate::hosts::link::{self, Arrival};
+use crate::hosts::link::{self, HostPeer};
 use crate::services::allocate::{random, unsigned};
 
-/// Longest name of a host.
+/// Maximum length of a host name.
 const MAX_NAME: usize = 63;
 
-/// Makes a machine a host (JOIN-2 to JOIN-4).
+/// Joins a machine as a host (JOIN-2 to JOIN-4).
 pub(super) async fn join(
     State(context): State<Context>,
     client: Client,
     request: Request<Body>,
 ) -> Result<Response, ApiError> {
     let address = client.address.ip();
-    // Guessing is limited like logins are, and every address for itself (JOIN-9).
+    // Token guessing is throttled per address, like logins (JOIN-9).
     let attempt = match context.throttle.take(address, "join", clock::now()) {
         Ok(attempt) => attempt,
         Err(wait) => {
-            return Ok(refused(JoinError::RateLimited, "too many join attempts", None, Some(wait)));
+            return Ok(join_error(JoinError::RateLimited, "too many join attempts", None, Some(wait)));
         }
     };
     let bytes = axum::body::to_bytes(request.into_body(), MAX_JOIN).await;
     let bytes = bytes.map_err(|_| ApiError::too_large(MAX_JOIN))?;
     let mut request: JoinRequest = serde_json::from_slice(&bytes).map_err(|error| {
-        ApiError::malformed(format!("invalid join request: {error}", error = place(&error)))
+        ApiError::malformed(format!("invalid join request: {error}", error = error_position(&error)))
     })?;
     request.facts.trim();
-    if let Err(text) = sane(&request) {
+    if let Err(text) = validate_join_request(&request) {
         return Err(ApiError::unprocessable(None, text));
     }
     let token = server_base::random::bytes::<32>().map_err(|error| ApiError::internal(&error))?;
     let host_token = link::host_token(&token);
-    let joined =
-        context.store.join(wanted(&context, &request, &host_token)?, entry(address.to_string())).await?;
+    let joined = context
+        .store
+        .join(join_attempt(&context, &request, &host_token)?, entry(address.to_string()))
+        .await?;
     match joined {
-        Joined::Host { host, again } => {
+        JoinOutcome::Host { host, is_retry: again } => {
             context.throttle.succeeded(attempt, clock::now());
             tracing::info!(host = %host.id, %address, again, "the machine at {address} joined as host {}",
                 host.name);
             if !again {
-                // The machine that was this host before has no token any more, and must not hear another word.
+                // The replaced machine's token is no longer valid, so it must not receive any more messages.
                 context.services.live.replace_machine(&host.id);
                 context.services.topology.invalidate();
             }
-            crate::live::tell_of_silence(
+            crate::live::notify_now_and_when_offline(
                 &context.hub,
                 &host.id,
                 Instant::now() + context.services.live.timers.offline_after,
             );
-            let answer = JoinAnswer {
+            let response = JoinResponse {
                 host_id: host.id.clone(),
                 name: host.name.clone(),
                 host_token: Secret::new(host_token),
@@ -83,41 +85,41 @@ pub(super) async fn join(
                     mtu_max: 1420,
                 },
                 registry: registry(&context),
-                connect_url: connect_url(&context.about.public_url),
+                connect_url: connect_url(&context.info.public_url),
                 trust_anchors: anchors(&context),
             };
-            Ok((StatusCode::CREATED, axum::Json(answer)).into_response())
+            Ok((StatusCode::CREATED, axum::Json(response)).into_response())
         }
-        Joined::Invalid => {
+        JoinOutcome::Invalid => {
             let text = "the join token is unknown, revoked, or already used by another machine";
-            Ok(refused(JoinError::JoinTokenInvalid, text, None, None))
+            Ok(join_error(JoinError::JoinTokenInvalid, text, None, None))
         }
-        Joined::Expired => {
+        JoinOutcome::Expired => {
             let text = "the join token has expired";
-            Ok(refused(JoinError::JoinTokenExpired, text, None, None))
+            Ok(join_error(JoinError::JoinTokenExpired, text, None, None))
         }
-        Joined::Duplicate(id) => {
+        JoinOutcome::Duplicate(id) => {
             let text = "the token or this machine already belongs to another host; a token joins one \
                  machine, and a machine can be only one host";
             tracing::warn!(%address, existing = %id, "the machine at {address} tried to join as an \
                  existing host");
-            Ok(refused(JoinError::DuplicateHost, text, Some(&id), None))
+            Ok(join_error(JoinError::DuplicateHost, text, Some(&id), None))
         }
-        Joined::Full => {
+        JoinOutcome::Full => {
             let text = format!("no free address in {}", context.services.mesh);
-            Ok(refused(JoinError::SubnetExhausted, &text, None, None))
+            Ok(join_error(JoinError::SubnetExhausted, &text, None, None))
         }
     }
 }
 
 fn registry(context: &Context) -> RegistryAddress {
     let address = Some(crate::registry::address(context).to_owned());
-    RegistryAddress { address, ca_pem: context.about.authority_pem.clone() }
+    RegistryAddress { address, ca_pem: context.info.ca_pem.clone() }
 }
 
-fn wanted(context: &Context, request: &JoinRequest, host_token: &str) -> Result<JoinAttempt, ApiError> {
+fn join_attempt(context: &Context, request: &JoinRequest, host_token: &str) -> Result<JoinAttempt, ApiError> {
     let now = clock::now();
-    let wished = request.requested_name.as_deref().unwrap_or(&request.facts.hostname);
+    let requested = request.requested_name.as_deref().unwrap_or(&request.facts.hostname);
     Ok(JoinAttempt {
         token: TokenHash::of(request.join_token.expose()),
         machine_id: request.machine_id.clone(),
@@ -125,7 +127,7 @@ fn wanted(context: &Context, request: &JoinRequest, host_token: &str) -> Result<
         wg_public_key: request.wg_public_key.clone(),
         facts: request.facts.clone(),
         agent_version: String::new(),
-        wished_name: host_name(wished),
+        requested_name: host_name(requested),
         new_id: HostId::generate(unsigned(now), random()?),
         host_token: TokenHash::of(host_token),
         mesh: context.services.mesh,
@@ -133,7 +135,7 @@ fn wanted(context: &Context, request: &JoinRequest, host_token: &str) -> Result<
     })
 }
 
-/// Takes the connection of a host (CONNECT-1).
+/// Accepts a host's WebSocket connection (CONNECT-1).
 pub(super) async fn connect(
     State(context): State<Context>,
     client: Client,
@@ -154,15 +156,15 @@ pub(super) async fn connect(
     let (services, stopping) = (context.services.clone(), context.stopping.clone());
     tokio::spawn(async move {
         let Some(socket) = accepted.open().await else { return };
-        link::serve(services, Arrival { link, token: hash, address }, socket, stopping).await;
+        link::serve(services, HostPeer { link, token: hash, address }, socket, stopping).await;
     });
     Ok(response)
 }
 
-/// The script that makes a machine a host.
+/// Serves the install script.
 pub(super) async fn script(State(context): State<Context>) -> Result<Response, ApiError> {
     let text = tokio::task::spawn_blocking(move || {
-        context.agents.script(&context.about.public_url, context.about.authority_pem.as_deref())
+        context.agents.script(&context.info.public_url, context.info.ca_pem.as_deref())
     })
     .await
     .map_err(|error| ApiError::internal(&error))?;
@@ -171,7 +173,7 @@ pub(super) async fn script(State(context): State<Context>) -> Result<Response, A
     Ok((kind, text).into_response())
 }
 
-/// The agent for a processor.
+/// Serves the agent binary for an architecture.
 pub(super) async fn binary(
     State(context): State<Context>,
     PathPart(arch): PathPart,
@@ -201,7 +203,7 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// `https://muster.example` as `wss://muster.example/api/agent/v1/connect`.
+/// Converts `https://muster.example` to `wss://muster.example/api/agent/v1/connect`.
 fn connect_url(public: &str) -> String {
     let rest = public.strip_prefix("https://").map(|rest| ("wss", rest));
     let (scheme, rest) =
@@ -210,14 +212,14 @@ fn connect_url(public: &str) -> String {
 }
 
 fn anchors(context: &Context) -> Vec<TrustAnchor> {
-    match (&context.about.authority_pem, &context.about.ca_fingerprint) {
+    match (&context.info.ca_pem, &context.info.ca_fingerprint) {
         (Some(pem), Some(_)) => vec![TrustAnchor::Ca { pem: pem.clone() }],
         _ => vec![TrustAnchor::System],
     }
 }
 
-/// What a problem document of this door looks like: with the code that agents act on.
-fn refused(error: JoinError, text: &str, existing: Option<&HostId>, wait: Option<Duration>) -> Response {
+/// Builds a problem response for a failed join, including the error code that agents act on.
+fn join_error(error: JoinError, text: &str, existing: Option<&HostId>, wait: Option<Duration>) -> Response {
     let status = StatusCode::from_u16(error.status()).unwrap_or(StatusCode::UNAUTHORIZED);
     let body = json!({
         "type": "urn:muster:problem:join",
@@ -249,36 +251,36 @@ fn entry(address: String) -> AuditEntry {
     }
 }
 
-/// Texts that go into the database and onto screens are short and can be seen.
-fn sane(request: &JoinRequest) -> Result<(), String> {
+/// Checks that identifiers that are stored and displayed are short and printable.
+fn validate_join_request(request: &JoinRequest) -> Result<(), String> {
     let texts = [
         ("machine_id", &request.machine_id),
         ("instance_id", &request.instance_id),
         ("wg_public_key", &request.wg_public_key),
     ];
     for (name, text) in texts {
-        let good = (8..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
-        if !good {
+        let is_valid = (8..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+        if !is_valid {
             return Err(format!("{name} must be 8 to 128 printable characters"));
         }
     }
     Ok(())
 }
 
-/// A host's name as DNS would have it; `host` when nothing is left.
-pub(super) fn host_name(wish: &str) -> String {
-    let kept: String = wish
+/// Converts a requested name to a valid DNS name. Returns `host` if no valid characters remain.
+pub(super) fn host_name(requested: &str) -> String {
+    let sanitized: String = requested
         .chars()
         .map(|c| c.to_ascii_lowercase())
         .filter(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '.'))
         .take(MAX_NAME)
         .collect();
-    let name = kept.trim_matches(['-', '.']);
+    let name = sanitized.trim_matches(['-', '.']);
     if name.is_empty() { "host".to_owned() } else { name.to_owned() }
 }
 
-/// Where a body is wrong, without what it says: it contains a token.
-fn place(error: &serde_json::Error) -> String {
+/// Returns the position of a JSON error without its content, which may include a token.
+fn error_position(error: &serde_json::Error) -> String {
     format!("line {}, column {}", error.line(), error.column())
 }
 
@@ -298,7 +300,7 @@ pub(super) async fn blob(
     let sealed = sealed.ok_or_else(|| ApiError::not_found("no replica on this host needs that blob"))?;
     let content = context
         .sealer
-        .open(&server_base::blobs::sealed_as(&sha256), &sealed)
+        .open(&server_base::blobs::seal_name(&sha256), &sealed)
         .map_err(|error| ApiError::internal(&error))?;
     Ok(content.to_vec())
 }

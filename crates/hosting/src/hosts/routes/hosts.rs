@@ -11,8 +11,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use host_proto::id::HostId;
-use host_proto::message::{DockerFacts, LeftVolume};
-use model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Phase, ProjectWorld, Replica};
+use host_proto::message::{DockerFacts, OrphanedVolume};
+use model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Phase, ProjectSnapshot, Replica};
 use model::states::{HostLogLevel, HostLogSource, HostState};
 use model::{LabelChange, Role, TokenHash, UnixMillis};
 use scheduler::Presence;
@@ -22,30 +22,28 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
 use server_base::http::version::{IfMatch, Tagged};
-use store::{HostChange, HostRemoved, Unless};
+use store::{HostChange, HostRemoved, RemovalGuard};
 
 use crate::context::Context;
-use crate::live::{Look, disks};
-use crate::services::routes::service_json::HostSeen;
+use crate::live::{LiveHostStatus, disks};
+use crate::services::routes::service_json::HostPresence;
 
-/// A join token lives so long unless somebody says otherwise (JOIN-9).
-const LIFE: Duration = Duration::from_secs(60 * 60);
-/// And so long at most.
-const MAX_LIFE: u64 = 7 * DAY;
-/// In seconds.
-const DAY: u64 = 24 * 60 * 60;
-/// So many items of a host that are not as they should be are told one by one.
-const ITEMS_TOLD: usize = 100;
-/// A clock that is off by more is a problem (R9).
-const SKEW_MS: i64 = 5_000;
+/// Default lifetime of a join token (JOIN-9).
+const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(60 * 60);
+const MAX_TOKEN_TTL_SECS: u64 = 7 * SECS_PER_DAY;
+const SECS_PER_DAY: u64 = 24 * 60 * 60;
+/// Maximum number of a host's failed or pending items that are listed individually.
+const MAX_LISTED_ITEMS: usize = 100;
+/// Clock skew above which a problem is reported (R9).
+const MAX_SKEW_MS: i64 = 5_000;
 
 /// Lists hosts.
 #[utoipa::path(get, path = "/hosts", operation_id = "list_hosts", tag = "hosts",
     responses((status = OK, description = "All hosts, sorted by name.", body = HostList)))]
 pub(super) async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<HostList>, ApiError> {
     let mut items = Vec::new();
-    for host in context.store.hosts().await?.into_iter().filter(|it| caller.sees_host(&it.labels)) {
-        items.push(told(&context, &caller, host).await?);
+    for host in context.store.hosts().await?.into_iter().filter(|it| caller.can_access_host(&it.labels)) {
+        items.push(host_json(&context, &caller, host).await?);
     }
     Ok(Json(HostList { items }))
 }
@@ -61,7 +59,7 @@ pub(super) async fn show(
 ) -> Result<Response, ApiError> {
     let host = find(&context, &name).await?;
     let version = host.version;
-    Ok(Tagged(version, Json(told(&context, &caller, host).await?)).into_response())
+    Ok(Tagged(version, Json(host_json(&context, &caller, host).await?)).into_response())
 }
 
 /// Updates a host. Requires the operator role, or admin to change allowed paths.
@@ -77,8 +75,8 @@ pub(super) async fn change(
 ) -> Result<Response, ApiError> {
     caller.require(if body.allowed_paths.is_some() { Role::Admin } else { Role::Operator })?;
     let host = find(&context, &name).await?;
-    let change = checked(body)?;
-    // Placements and the audit log refer to a host by its name, and resumed removals reach any project's containers.
+    let change = validate_change(body)?;
+    // Placements and the audit log refer to a host by name, and resuming removals affects every project's containers.
     if change.name.as_ref().is_some_and(|name| *name != host.name) || change.adopting.is_some() {
         caller.require_unscoped("renaming a host or allowing removals on it")?;
     }
@@ -88,13 +86,13 @@ pub(super) async fn change(
     let entry = caller.entry("host.change", format!("host/{}", host.name));
     let host = context.store.change_host(host.id, change, expected, entry).await?;
     context.services.live.state_changed(&host.id);
-    context.services.place_again();
-    context.services.look_at_all_of(&host.id).await?;
+    context.services.retry_unplaced();
+    context.services.enqueue_projects_on(&host.id).await?;
     context.hub.hosts_changed([host.id.to_string()]);
-    Ok(Tagged(host.version, Json(told(&context, &caller, host).await?)).into_response())
+    Ok(Tagged(host.version, Json(host_json(&context, &caller, host).await?)).into_response())
 }
 
-fn checked(body: ChangeHost) -> Result<HostChange, ApiError> {
+fn validate_change(body: ChangeHost) -> Result<HostChange, ApiError> {
     let ChangeHost { name, labels, mode, allowed_paths, adopting } = body;
     let field = |name: &str, text: String| ApiError::unprocessable(Some(name.to_owned()), text);
     if name.as_ref().is_some_and(|name| *name != crate::hosts::routes::endpoint::host_name(name)) {
@@ -106,21 +104,21 @@ fn checked(body: ChangeHost) -> Result<HostChange, ApiError> {
         LabelChange::replacing(labels.clone()).map_err(|error| field("labels", error.to_string()))?;
     }
     let mode = match mode {
-        Some(word) => Some(
-            HostMode::of(&word)
-                .filter(|mode| !mode.is_draining())
-                .ok_or_else(|| field("mode", format!("invalid mode {word:?}; use normal or cordoned")))?,
-        ),
+        Some(mode_name) => {
+            Some(HostMode::of(&mode_name).filter(|mode| !mode.is_draining()).ok_or_else(|| {
+                field("mode", format!("invalid mode {mode_name:?}; use normal or cordoned"))
+            })?)
+        }
         None => None,
     };
-    if let Some(path) = allowed_paths.iter().flatten().find(|path| !is_plain(path)) {
+    if let Some(path) = allowed_paths.iter().flatten().find(|path| !is_valid_path(path)) {
         let text = format!("{path:?} must be an absolute path without .. or control characters");
         return Err(field("allowed_paths", text));
     }
     Ok(HostChange { name, labels, mode, allowed_paths, adopting })
 }
 
-fn is_plain(path: &str) -> bool {
+fn is_valid_path(path: &str) -> bool {
     path.starts_with('/')
         && path.len() <= 4096
         && !path.split('/').any(|part| part == "..")
@@ -145,11 +143,11 @@ pub(super) async fn remove(
     caller.require(if force { Role::Admin } else { Role::Operator })?;
     let host = find(&context, &name).await?;
     let live = &context.services.live;
-    let is_gone = live.presence(&host.id) == Presence::Gone;
-    let unless = match (force, is_gone) {
-        (true, _) => Unless::Never,
-        (false, true) => Unless::Meant,
-        (false, false) => Unless::Used,
+    let is_offline = live.presence(&host.id) == Presence::Offline;
+    let unless = match (force, is_offline) {
+        (true, _) => RemovalGuard::Force,
+        (false, true) => RemovalGuard::DesiredResource,
+        (false, false) => RemovalGuard::AnyResource,
     };
     let entry = caller.entry("host.remove", format!("host/{}", host.name));
     match context.store.remove_host(host.id.clone(), unless, entry).await? {
@@ -158,7 +156,7 @@ pub(super) async fn remove(
             live.forget(&host.id, &format!("removed by {}", caller.name()));
             context.hub.hosts_changed([host.id.to_string()]);
             context.services.ingress.hosts_changed();
-            projects.into_iter().for_each(|project| context.services.look_at(project));
+            projects.into_iter().for_each(|project| context.services.enqueue_reconcile(project));
             Ok(StatusCode::NO_CONTENT)
         }
         HostRemoved::InUse(users) => {
@@ -204,7 +202,7 @@ pub(super) async fn tokens(
     let now = clock::now();
     let mut items = Vec::new();
     for token in context.store.join_tokens(500).await? {
-        items.push(told_token(&context, token, now).await?);
+        items.push(token_json(&context, token, now).await?);
     }
     Ok(Json(JoinTokenList { items }))
 }
@@ -222,8 +220,11 @@ pub(super) async fn create_token(
     caller.require(Role::Operator)?;
     let NewJoinToken { host_name, expires_in_seconds, for_host } = new;
     let field = |name: &str, text: String| ApiError::unprocessable(Some(name.to_owned()), text);
-    if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_LIFE).contains(&seconds)) {
-        let text = format!("a join token's lifetime must be between 1 second and {} days", MAX_LIFE / DAY);
+    if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_TOKEN_TTL_SECS).contains(&seconds)) {
+        let text = format!(
+            "a join token's lifetime must be between 1 second and {} days",
+            MAX_TOKEN_TTL_SECS / SECS_PER_DAY
+        );
         return Err(field("expires_in_seconds", text));
     }
     let name = host_name.unwrap_or_default();
@@ -243,23 +244,23 @@ pub(super) async fn create_token(
     let random = server_base::random::bytes::<32>().map_err(|error| ApiError::internal(&error))?;
     let text = format!("mst_join_{}", hex::encode(random));
     let created_at = clock::now();
-    let life = expires_in_seconds.map_or(LIFE, Duration::from_secs);
+    let ttl = expires_in_seconds.map_or(DEFAULT_TOKEN_TTL, Duration::from_secs);
     let new = store::NewJoinToken {
         sha256: TokenHash::of(&text),
         host_name: name,
         for_host,
         created_by: caller.name(),
         created_at,
-        expires_at: created_at.after(life),
+        expires_at: created_at.after(ttl),
     };
     let token = context.store.create_join_token(new, caller.entry("join-token.create", "join-token")).await?;
-    let (agents, about) = (context.agents.clone(), context.about.clone());
+    let (agents, about) = (context.agents.clone(), context.info.clone());
     let for_command = text.clone();
     let command = tokio::task::spawn_blocking(move || {
-        agents.command(&about.public_url, about.authority_pem.as_deref(), &for_command)
+        agents.command(&about.public_url, about.ca_pem.as_deref(), &for_command)
     });
     let command = command.await.map_err(|error| ApiError::internal(&error))?;
-    let item = told_token(&context, token, created_at).await?;
+    let item = token_json(&context, token, created_at).await?;
     Ok((StatusCode::CREATED, Json(CreatedJoinToken { item, token: text, command })))
 }
 
@@ -288,7 +289,7 @@ pub(crate) async fn find(context: &Context, name: &str) -> Result<Host, ApiError
     host.ok_or_else(|| ApiError::not_found(format!("there is no host {name}")))
 }
 
-async fn told_token(context: &Context, token: JoinToken, now: UnixMillis) -> Result<TokenJson, ApiError> {
+async fn token_json(context: &Context, token: JoinToken, now: UnixMillis) -> Result<TokenJson, ApiError> {
     let state = token.state(now).as_str().to_owned();
     let name = async |id: &host_proto::id::HostId| -> Result<String, ApiError> {
         let host = context.store.host(id.as_str()).await?;
@@ -315,67 +316,67 @@ async fn told_token(context: &Context, token: JoinToken, now: UnixMillis) -> Res
     })
 }
 
-async fn told(context: &Context, caller: &Caller, host: Host) -> Result<HostJson, ApiError> {
-    let mut look = context.services.live.look(&host.id);
+async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<HostJson, ApiError> {
+    let mut status = context.services.live.status(&host.id);
     let mut replicas = Vec::new();
-    let left = context.services.left_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
-    let left = left.unwrap_or_default();
+    let leftover = context.services.left_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
+    let leftover = leftover.unwrap_or_default();
     let mut volumes: Vec<String> =
-        left_unknown(&left).into_iter().filter(|_| caller.scope().is_none()).collect();
+        unknown_volumes_problem(&leftover).into_iter().filter(|_| caller.scope().is_none()).collect();
     for rows in context.store.projects_on(host.id.clone()).await? {
-        if !caller.sees_project(&rows.project.name) {
-            // They name containers, volumes and networks.
-            if !(look.items.is_empty() && look.alerts.is_empty()) {
-                look.alerts = vec!["it has problems that only a role without a scope can see".to_owned()];
-                look.items = Default::default();
+        if !caller.can_access_project(&rows.project.name) {
+            // These messages name containers, volumes and networks.
+            if !(status.items.is_empty() && status.alerts.is_empty()) {
+                status.alerts = vec!["it has problems that only a role without a scope can see".to_owned()];
+                status.items = Default::default();
             }
             continue;
         }
-        volumes.extend(left_beside(&rows, &host.id, &left));
+        volumes.extend(shadowed_volume_problems(&rows, &host.id, &leftover));
         replicas.extend(
             rows.replicas.iter().filter(|it| it.host_id == host.id && !rows.is_completed(it)).cloned(),
         );
     }
-    let meant = replicas.iter().filter(|it| it.stays()).count();
-    // Of a host that is away, or whose engine is, nobody knows what works.
-    let is_known = HostSeen::new(&context.services.live, &host.id, host.name.clone()).is_known();
-    let works = |it: &&Replica| is_known && it.phase == Phase::Serving && it.is_ready();
-    let ready = replicas.iter().filter(works).count();
-    let disks = disks::latest(&host.facts, look.metrics.as_ref());
-    let disk = disks::of_images(&disks, engine(&host, &look).or(host.facts.docker.as_ref()));
-    let engine = engine(&host, &look).map(|it| it.version.clone());
-    let since = look.connected_at.or(host.last_seen).map(rfc3339);
+    let desired = replicas.iter().filter(|it| it.is_active()).count();
+    // Readiness is unknown while the host or its engine is unreachable.
+    let is_known = HostPresence::new(&context.services.live, &host.id, host.name.clone()).is_known();
+    let is_serving = |it: &&Replica| is_known && it.phase == Phase::Serving && it.is_ready();
+    let ready = replicas.iter().filter(is_serving).count();
+    let disks = disks::latest(&host.facts, status.metrics.as_ref());
+    let disk = disks::image_disk(&disks, engine(&host, &status).or(host.facts.docker.as_ref()));
+    let engine = engine(&host, &status).map(|it| it.version.clone());
+    let since = status.connected_at.or(host.last_seen).map(rfc3339);
     Ok(HostJson {
-        state: state(&host, &look).into(),
+        state: state(&host, &status).into(),
         since,
         mode: host.mode.as_str().to_owned(),
         adopting: host.adopting,
         mesh_ip: host.mesh_ip.to_string(),
-        address: look.address.map(|ip| ip.to_string()),
+        address: status.address.map(|ip| ip.to_string()),
         os: host.facts.os_release.clone(),
         kernel: host.facts.kernel.clone(),
         arch: host.facts.arch.clone(),
         cpus: host.facts.cpu_count,
         memory_bytes: host.facts.memory_bytes,
-        memory_available_bytes: look
+        memory_available_bytes: status
             .metrics
             .as_ref()
             .map(|it| it.host.mem_available_bytes.min(host.facts.memory_bytes)),
-        cpu_used: look.cpu_used,
+        cpu_used: status.cpu_used,
         disk_total_bytes: disk.map_or(0, |it| it.total_bytes),
         disk_free_bytes: disk.map_or(0, |it| it.free_bytes),
         engine,
-        replicas: small(meant),
-        ready: small(ready),
-        generation: look.generation,
-        in_sync: look.in_sync,
-        problems: problems(&host, &look, &replicas, context.services.live.timers.offline_after)
+        replicas: saturating_u32(desired),
+        ready: saturating_u32(ready),
+        generation: status.generation,
+        in_sync: status.in_sync,
+        problems: problems(&host, &status, &replicas, context.services.live.timers.offline_after)
             .into_iter()
             .chain(volumes)
             .collect(),
-        clock_skew_ms: look.skew_ms,
+        clock_skew_ms: status.skew_ms,
         joined_at: rfc3339(host.joined_at),
-        last_seen: look.heard_at.or(host.last_seen).map(rfc3339),
+        last_seen: status.last_seen.or(host.last_seen).map(rfc3339),
         version: host.version,
         id: host.id.to_string(),
         name: host.name,
@@ -386,10 +387,11 @@ async fn told(context: &Context, caller: &Caller, host: Host) -> Result<HostJson
     })
 }
 
-/// Volumes that are there and that belong to nothing here.
-fn left_unknown(left: &[LeftVolume]) -> Option<String> {
-    let ours: Vec<&str> = left.iter().filter(|it| it.host_id.is_none()).map(|it| it.name.as_str()).collect();
-    let (first, rest) = ours.split_first()?;
+/// Describes leftover volumes that this server does not know.
+fn unknown_volumes_problem(leftover: &[OrphanedVolume]) -> Option<String> {
+    let unowned: Vec<&str> =
+        leftover.iter().filter(|it| it.host_id.is_none()).map(|it| it.name.as_str()).collect();
+    let (first, rest) = unowned.split_first()?;
     let named = match rest.len() {
         0 => format!("the volume {first}"),
         1 => format!("the volumes {first} and {}", rest[0]),
@@ -401,45 +403,54 @@ fn left_unknown(left: &[LeftVolume]) -> Option<String> {
     ))
 }
 
-/// Volumes of a project that lie beside one of the same name, which was made there for another host.
-fn left_beside(rows: &ProjectWorld, host: &HostId, left: &[LeftVolume]) -> Vec<String> {
+/// Describes project volumes that have a same-named leftover volume, created when this machine was a different host.
+fn shadowed_volume_problems(
+    rows: &ProjectSnapshot,
+    host: &HostId,
+    leftover: &[OrphanedVolume],
+) -> Vec<String> {
     let project = &rows.project.name;
-    let here = rows.volumes.iter().filter(|it| it.host_id == *host && !it.doomed);
-    let beside = here.filter_map(|it| {
-        let other = scheduler::left::of_another(project, &it.spec.name, left)?;
+    let local = rows.volumes.iter().filter(|it| it.host_id == *host && !it.pending_deletion);
+    let shadowed = local.filter_map(|it| {
+        let other = scheduler::left::from_other_host(project, &it.spec.name, leftover)?;
         Some(format!(
             "volume {} of {project} was created empty; the data may be in {}, created when this machine \
              was a different host",
             it.spec.name, other.name
         ))
     });
-    beside.collect()
+    shadowed.collect()
 }
 
-/// The word that people see for a host.
-fn state(host: &Host, look: &Look) -> HostState {
-    match (look.connected_at.is_some() || look.online, host.last_seen) {
+/// Returns the state shown for a host.
+fn state(host: &Host, status: &LiveHostStatus) -> HostState {
+    match (status.connected_at.is_some() || status.online, host.last_seen) {
         (true, _) => HostState::Online,
         (false, None) => HostState::Joining,
         (false, Some(_)) => HostState::Offline,
     }
 }
 
-/// The engine of a host: what is known now, or was last when it is not connected.
-fn engine<'a>(host: &'a Host, look: &'a Look) -> Option<&'a DockerFacts> {
-    match look.connected_at {
-        Some(_) => look.engine.as_ref(),
+/// Returns the host's current engine, or the last known one if it is disconnected.
+fn engine<'a>(host: &'a Host, status: &'a LiveHostStatus) -> Option<&'a DockerFacts> {
+    match status.connected_at {
+        Some(_) => status.engine.as_ref(),
         None => host.facts.docker.as_ref(),
     }
 }
 
-/// What is wrong with a host, the worst first.
-fn problems(host: &Host, look: &Look, replicas: &[Replica], offline_after: Duration) -> Vec<String> {
-    let mut problems = look.alerts.clone();
-    match (look.connected_at, host.last_seen) {
+/// Lists a host's problems, most severe first.
+fn problems(
+    host: &Host,
+    status: &LiveHostStatus,
+    replicas: &[Replica],
+    offline_after: Duration,
+) -> Vec<String> {
+    let mut problems = status.alerts.clone();
+    match (status.connected_at, host.last_seen) {
         (Some(_), _) => {}
-        // It mostly comes back at once; it is called online until then.
-        (None, Some(_)) if look.online => {
+        // Hosts usually reconnect quickly, so the host still counts as online.
+        (None, Some(_)) if status.online => {
             problems.push("disconnected less than a minute ago; its containers keep running".to_owned());
         }
         (None, Some(_)) => {
@@ -452,13 +463,13 @@ fn problems(host: &Host, look: &Look, replicas: &[Replica], offline_after: Durat
             );
         }
     }
-    let has_connected = look.connected_at.is_some() || host.last_seen.is_some();
-    if has_connected && engine(host, look).is_none() {
+    let has_connected = status.connected_at.is_some() || host.last_seen.is_some();
+    if has_connected && engine(host, status).is_none() {
         problems.push("the container engine is not responding; start it, or install Docker".to_owned());
     }
     if host.adopting {
-        // What it runs is known when it has said so.
-        let unknown = match (look.connected_at, look.unknown) {
+        // The count is known only while the host is connected.
+        let unknown = match (status.connected_at, status.unknown) {
             (None, _) => String::new(),
             (Some(_), 1) => " (1 unknown container)".to_owned(),
             (Some(_), count) => format!(" ({count} unknown containers)"),
@@ -469,30 +480,30 @@ fn problems(host: &Host, look: &Look, replicas: &[Replica], offline_after: Durat
             host.name
         ));
     }
-    if look.degraded {
+    if status.degraded {
         problems.push("connected, but reconciliation is stalled; check the agent log".to_owned());
     }
-    for item in look.items.iter().take(ITEMS_TOLD) {
-        let why = item.error.as_deref().unwrap_or("waiting");
-        problems.push(format!("{}: {why}", item.name));
+    for item in status.items.iter().take(MAX_LISTED_ITEMS) {
+        let reason = item.error.as_deref().unwrap_or("waiting");
+        problems.push(format!("{}: {reason}", item.name));
     }
-    if look.items.len() > ITEMS_TOLD {
-        problems.push(format!("{} more similar problems", look.items.len() - ITEMS_TOLD));
+    if status.items.len() > MAX_LISTED_ITEMS {
+        problems.push(format!("{} more similar problems", status.items.len() - MAX_LISTED_ITEMS));
     }
-    if let Some(skew) = look.skew_ms.filter(|skew| skew.abs() > SKEW_MS) {
-        let (seconds, way) = (skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
-        problems.push(format!("its clock is {seconds} s {way}"));
+    if let Some(skew) = status.skew_ms.filter(|skew| skew.abs() > MAX_SKEW_MS) {
+        let (seconds, direction) = (skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
+        problems.push(format!("its clock is {seconds} s {direction}"));
     }
-    problems.extend(disks::problems(&disks::latest(&host.facts, look.metrics.as_ref())));
-    let ill = replicas.iter().filter(|it| it.phase == Phase::Serving && !it.is_ready()).count();
-    match ill {
+    problems.extend(disks::problems(&disks::latest(&host.facts, status.metrics.as_ref())));
+    let failing = replicas.iter().filter(|it| it.phase == Phase::Serving && !it.is_ready()).count();
+    match failing {
         0 => {}
         1 => problems.push("1 replica is failing".to_owned()),
-        _ => problems.push(format!("{ill} replicas are failing")),
+        _ => problems.push(format!("{failing} replicas are failing")),
     }
     problems
 }
 
-fn small(count: usize) -> u32 {
+fn saturating_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }

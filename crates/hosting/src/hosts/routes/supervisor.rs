@@ -18,10 +18,9 @@ pub(super) async fn install(
 ) -> Result<Json<SupervisorInstall>, ApiError> {
     caller.require(Role::Viewer)?;
     let command = tokio::task::spawn_blocking(move || {
-        let about = &context.about;
-        let script =
-            context.agents.command(&about.public_url, about.authority_pem.as_deref(), "--supervisor");
-        // Over a WebSocket, changes reach the agent at once instead of at its next poll.
+        let about = &context.info;
+        let script = context.agents.command(&about.public_url, about.ca_pem.as_deref(), "--supervisor");
+        // Over a WebSocket, changes reach the agent immediately instead of at its next poll.
         let endpoint = about.opamp_endpoint.replacen("http", "ws", 1).replace('\'', "%27");
         format!("{script} --server '{endpoint}' --accept-remote-config")
     });

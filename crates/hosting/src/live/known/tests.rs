@@ -1,36 +1,36 @@
-//! What follows from what hosts say.
+//! Tests for interpreting host reports.
 
 use host_proto::message::SectionResult;
 use host_proto::report::RefusedReason;
 
 use super::*;
 
-pub(crate) fn report(last: &str) -> ReplicaReport {
-    let ids = (format!("rep_{last}").parse().unwrap(), "svc_1".parse().unwrap(), "rel_1".parse().unwrap());
-    ReplicaReport::of(ids, "h", ReplicaState::Running)
+pub(crate) fn report(suffix: &str) -> ReplicaReport {
+    let ids = (format!("rep_{suffix}").parse().unwrap(), "svc_1".parse().unwrap(), "rel_1".parse().unwrap());
+    ReplicaReport::new(ids, "h", ReplicaState::Running)
 }
 
 const NOW: UnixMillis = UnixMillis(5_000);
 
-fn id(last: &str) -> ReplicaId {
-    report(last).replica_id
+fn id(suffix: &str) -> ReplicaId {
+    report(suffix).replica_id
 }
 
-fn made(last: &str) -> ReplicaReport {
-    ReplicaReport { container_id: Some(format!("container {last}")), ..report(last) }
+fn report_with_container(suffix: &str) -> ReplicaReport {
+    ReplicaReport { container_id: Some(format!("container {suffix}")), ..report(suffix) }
 }
 
-/// A host that was told a state, the third of its history, with these on their way out.
-fn told(leaves: &[&str], drains: &[&str]) -> Known {
-    let mut known = Known::default();
-    known.asks(Asked::of(&DesiredState::empty("e", 3), ways(leaves, drains)));
-    known
+/// Returns a tracker that has sent generation 3 with the given departing replicas.
+fn tracker_with_sent_state(removing: &[&str], draining: &[&str]) -> HostTracker {
+    let mut tracker = HostTracker::default();
+    tracker.record_sent(SentState::of(&DesiredState::empty("e", 3), departing(removing, draining)));
+    tracker
 }
 
-fn ways(leaves: &[&str], drains: &[&str]) -> Ways {
-    Ways {
-        leaves: leaves.iter().copied().map(id).collect(),
-        drains: drains.iter().copied().map(id).collect(),
+fn departing(removing: &[&str], draining: &[&str]) -> DepartingReplicas {
+    DepartingReplicas {
+        removing: removing.iter().copied().map(id).collect(),
+        draining: draining.iter().copied().map(id).collect(),
     }
 }
 
@@ -38,7 +38,7 @@ fn section(error: Option<&str>) -> SectionResult {
     SectionResult { ok: error.is_none(), hash: String::new(), error: error.map(str::to_owned) }
 }
 
-/// The answer of one that did all that it was told.
+/// An acknowledgement of a fully applied state.
 fn applied() -> StateApplied {
     StateApplied {
         epoch: "e".to_owned(),
@@ -76,8 +76,8 @@ fn item(section: Section, id: &str) -> ItemResult {
     }
 }
 
-/// Answers that say nothing, or not enough, about the state that was sent last.
-fn others() -> Vec<StateApplied> {
+/// Acknowledgements that are incomplete or refer to a different state.
+fn inconclusive_acks() -> Vec<StateApplied> {
     vec![
         StateApplied { generation: 2, ..applied() },
         StateApplied { epoch: "f".to_owned(), ..applied() },
@@ -86,63 +86,65 @@ fn others() -> Vec<StateApplied> {
 }
 
 #[test]
-fn a_replica_is_lost_when_a_state_without_it_is_applied_and_nothing_is_known_of_a_container() {
+fn replica_without_container_is_lost_once_state_is_applied() {
     let lost = |reports: &[ReplicaReport], applied: &StateApplied| {
-        let mut known = told(&["a"], &[]);
-        known.reports = reports.iter().map(|it| (it.replica_id.clone(), it.clone())).collect();
-        known.answers(applied, NOW);
-        known.lost()
+        let mut tracker = tracker_with_sent_state(&["a"], &[]);
+        tracker.reports = reports.iter().map(|it| (it.replica_id.clone(), it.clone())).collect();
+        tracker.record_applied(applied, NOW);
+        tracker.lost()
     };
     assert_eq!(lost(&[], &applied()), [id("a")]);
     assert_eq!(lost(&[report("a")], &applied()), [id("a")]);
-    assert_eq!(lost(&[made("a")], &applied()), []);
-    let held = [
+    assert_eq!(lost(&[report_with_container("a")], &applied()), []);
+    let withheld = [
         StateApplied { result: Outcome::Failed, ..applied() },
         StateApplied { refused_reason: Some(RefusedReason::RefusedRemovals), ..applied() },
         StateApplied { items: vec![item(Section::Replicas, id("a").as_str())], ..applied() },
         failing(Section::Replicas),
     ];
-    for other in others().into_iter().chain(held) {
+    for other in inconclusive_acks().into_iter().chain(withheld) {
         assert_eq!(lost(&[], &other), [], "{other:?}");
     }
     assert_eq!(lost(&[], &failing(Section::Dns)), [id("a")]);
 }
 
 #[test]
-fn a_replica_that_goes_without_a_state_of_its_own_is_lost_when_the_one_before_was_applied() {
-    let mut known = told(&[], &[]);
-    known.asks_the_same(ways(&["a"], &[]), NOW);
-    assert_eq!(known.lost(), []);
-    known.answers(&applied(), NOW);
-    assert_eq!(known.lost(), [id("a")]);
-    known.asks_the_same(ways(&["b"], &[]), NOW);
-    assert_eq!(known.lost(), [id("b")]);
-    known.asks(Asked::of(&DesiredState::empty("e", 4), ways(&["c"], &[])));
-    assert_eq!(known.lost(), [], "the new state was not answered");
+fn replica_removed_without_new_state_is_lost_once_previous_state_is_applied() {
+    let mut tracker = tracker_with_sent_state(&[], &[]);
+    tracker.update_departing(departing(&["a"], &[]), NOW);
+    assert_eq!(tracker.lost(), []);
+    tracker.record_applied(&applied(), NOW);
+    assert_eq!(tracker.lost(), [id("a")]);
+    tracker.update_departing(departing(&["b"], &[]), NOW);
+    assert_eq!(tracker.lost(), [id("b")]);
+    tracker.record_sent(SentState::of(&DesiredState::empty("e", 4), departing(&["c"], &[])));
+    assert_eq!(tracker.lost(), [], "the new state was not answered");
 }
 
 #[test]
-fn a_replica_is_drained_since_its_host_said_that_nothing_leads_to_it() {
+fn replica_is_drained_once_routing_is_applied() {
     let drained = |applied: &StateApplied| {
-        let mut known = told(&[], &["a"]);
-        known.answers(applied, NOW);
-        known.drained
+        let mut tracker = tracker_with_sent_state(&[], &["a"]);
+        tracker.record_applied(applied, NOW);
+        tracker.drained
     };
     assert_eq!(drained(&applied()), Drained::from([(id("a"), NOW)]));
-    for other in others().into_iter().chain([failing(Section::Routes), failing(Section::Dns)]) {
+    for other in inconclusive_acks().into_iter().chain([failing(Section::Routes), failing(Section::Dns)]) {
         assert_eq!(drained(&other), Drained::new(), "{other:?}");
     }
-    let mut known = told(&[], &["a"]);
-    assert!(known.answers(&applied(), NOW) && !known.answers(&applied(), UnixMillis(6_000)));
-    assert!(known.asks_the_same(ways(&[], &["a", "b"]), UnixMillis(7_000)));
-    assert_eq!(known.drained, Drained::from([(id("a"), NOW), (id("b"), UnixMillis(7_000))]));
-    known.asks(Asked::of(&DesiredState::empty("e", 4), ways(&["a"], &["b"])));
-    known.answers(&StateApplied { generation: 4, ..applied() }, UnixMillis(8_000));
-    assert_eq!(known.drained, Drained::from([(id("b"), UnixMillis(7_000))]));
+    let mut tracker = tracker_with_sent_state(&[], &["a"]);
+    assert!(
+        tracker.record_applied(&applied(), NOW) && !tracker.record_applied(&applied(), UnixMillis(6_000))
+    );
+    assert!(tracker.update_departing(departing(&[], &["a", "b"]), UnixMillis(7_000)));
+    assert_eq!(tracker.drained, Drained::from([(id("a"), NOW), (id("b"), UnixMillis(7_000))]));
+    tracker.record_sent(SentState::of(&DesiredState::empty("e", 4), departing(&["a"], &["b"])));
+    tracker.record_applied(&StateApplied { generation: 4, ..applied() }, UnixMillis(8_000));
+    assert_eq!(tracker.drained, Drained::from([(id("b"), UnixMillis(7_000))]));
 }
 
 #[test]
-fn ports_lead_where_a_state_says_when_names_and_ports_of_it_are_served() {
+fn routes_take_effect_once_dns_and_routes_are_applied() {
     let mut state = DesiredState::empty("e", 3);
     state.routes = vec![host_proto::desired::Route {
         id: "rte_1".parse().unwrap(),
@@ -153,52 +155,52 @@ fn ports_lead_where_a_state_says_when_names_and_ports_of_it_are_served() {
         upstreams: Vec::new(),
     }];
     let routes = |applied: &StateApplied| {
-        let mut known = Known::default();
-        known.asks(Asked::of(&state, Ways::default()));
-        known.answers(applied, NOW);
-        known.routes.len()
+        let mut tracker = HostTracker::default();
+        tracker.record_sent(SentState::of(&state, DepartingReplicas::default()));
+        tracker.record_applied(applied, NOW);
+        tracker.routes.len()
     };
     assert_eq!(routes(&applied()), 1);
     assert_eq!(routes(&failing(Section::Replicas)), 1);
-    for other in others().into_iter().chain([failing(Section::Routes), failing(Section::Dns)]) {
+    for other in inconclusive_acks().into_iter().chain([failing(Section::Routes), failing(Section::Dns)]) {
         assert_eq!(routes(&other), 0, "{other:?}");
     }
 }
 
 #[test]
-fn containers_of_replicas_that_are_none_of_its_own_are_counted_whenever_a_host_tells_of_them() {
-    let own = Own::from([(id("a"), Phase::Serving)]);
-    let mut known = Known::default();
-    let mut hears = |report: ReplicaReport| {
-        let changed = known.strangers([report].iter(), &own);
-        (changed, known.unknown.len())
+fn counts_containers_of_unassigned_replicas() {
+    let own = AssignedReplicas::from([(id("a"), Phase::Serving)]);
+    let mut tracker = HostTracker::default();
+    let mut receive = |report: ReplicaReport| {
+        let changed = tracker.track_unknown_replicas([report].iter(), &own);
+        (changed, tracker.unknown.len())
     };
-    assert_eq!(hears(made("a")), (false, 0));
-    assert_eq!(hears(report("b")), (false, 0), "nothing was made");
-    assert_eq!(hears(made("b")), (true, 1));
-    assert_eq!(hears(made("b")), (false, 1));
-    assert_eq!(hears(made("c")), (true, 2));
-    assert_eq!(hears(ReplicaReport { state: ReplicaState::Removed, ..report("b") }), (true, 1));
-    known.answers(&StateApplied { removed: vec![id("c")], ..applied() }, NOW);
-    assert!(known.unknown.is_empty());
+    assert_eq!(receive(report_with_container("a")), (false, 0));
+    assert_eq!(receive(report("b")), (false, 0), "nothing was made");
+    assert_eq!(receive(report_with_container("b")), (true, 1));
+    assert_eq!(receive(report_with_container("b")), (false, 1));
+    assert_eq!(receive(report_with_container("c")), (true, 2));
+    assert_eq!(receive(ReplicaReport { state: ReplicaState::Removed, ..report("b") }), (true, 1));
+    tracker.record_applied(&StateApplied { removed: vec![id("c")], ..applied() }, NOW);
+    assert!(tracker.unknown.is_empty());
 }
 
 #[test]
-fn a_host_is_in_sync_when_it_has_answered_the_state_that_was_sent_last() {
-    let mut known = told(&[], &[]);
-    assert!(!known.is_in_sync());
-    known.answers(&StateApplied { generation: 500, ..applied() }, NOW);
-    assert!(!known.is_in_sync());
-    known.answers(&applied(), NOW);
-    assert!(known.is_in_sync());
-    assert_eq!(known.generation(), 3);
-    known.asks(Asked::of(&DesiredState::empty("f", 1), Ways::default()));
-    assert!(!known.is_in_sync(), "a history that begins anew begins with small numbers");
-    assert_eq!(known.generation(), 0);
+fn host_is_in_sync_after_acknowledging_latest_state() {
+    let mut tracker = tracker_with_sent_state(&[], &[]);
+    assert!(!tracker.is_in_sync());
+    tracker.record_applied(&StateApplied { generation: 500, ..applied() }, NOW);
+    assert!(!tracker.is_in_sync());
+    tracker.record_applied(&applied(), NOW);
+    assert!(tracker.is_in_sync());
+    assert_eq!(tracker.generation(), 3);
+    tracker.record_sent(SentState::of(&DesiredState::empty("f", 1), DepartingReplicas::default()));
+    assert!(!tracker.is_in_sync(), "a history that begins anew begins with small numbers");
+    assert_eq!(tracker.generation(), 0);
 }
 
 #[test]
-fn volumes_are_deleted_when_a_host_has_done_what_it_was_told_and_says_nothing_of_them() {
+fn volume_deletion_is_confirmed_by_ack_without_item() {
     let mut state = DesiredState::empty("e", 3);
     let volume = |name: &str| Volume {
         id: format!("vol_{name}").parse().unwrap(),
@@ -213,14 +215,14 @@ fn volumes_are_deleted_when_a_host_has_done_what_it_was_told_and_says_nothing_of
     };
     state.volumes = vec![volume("a"), Volume { state: VolumeState::Present, ..volume("b") }];
     let deleted = |applied: &StateApplied| {
-        let mut known = Known::default();
-        known.asks(Asked::of(&state, Ways::default()));
-        known.answers(applied, NOW);
-        known.deleted(applied).len()
+        let mut tracker = HostTracker::default();
+        tracker.record_sent(SentState::of(&state, DepartingReplicas::default()));
+        tracker.record_applied(applied, NOW);
+        tracker.deleted(applied).len()
     };
     assert_eq!(deleted(&applied()), 1);
-    let still = StateApplied { items: vec![item(Section::Volumes, "vol_a")], ..applied() };
-    for other in others().into_iter().chain([failing(Section::Volumes), still]) {
+    let pending = StateApplied { items: vec![item(Section::Volumes, "vol_a")], ..applied() };
+    for other in inconclusive_acks().into_iter().chain([failing(Section::Volumes), pending]) {
         assert_eq!(deleted(&other), 0, "{other:?}");
     }
 }

@@ -2,15 +2,15 @@
 //! and those on a host with an older agent.
 
 use host_proto::desired::SERVICE_ADDRESSES;
-use model::hosting::{ProjectWorld, Release};
+use model::hosting::{ProjectSnapshot, Release};
 use model::service::{Order, ServiceSpec};
 use scheduler::HostView;
 use scheduler::stable::may_be_held_directly;
 
-use super::{Change, Outline, Planned, Services};
+use super::{Change, DeploymentPlan, ServicePlan, Services};
 
 /// A stop-first update keeps a replica's own address, so it stays the default while a client may depend on that.
-pub(super) fn keep_stop_first(world: &ProjectWorld, current: Option<&Release>, spec: &mut ServiceSpec) {
+pub(super) fn keep_stop_first(world: &ProjectSnapshot, current: Option<&Release>, spec: &mut ServiceSpec) {
     if current.is_some_and(|it| it.spec.update.order == Order::StopFirst && may_be_held_directly(world, it)) {
         spec.update.order = Order::StopFirst;
     }
@@ -18,19 +18,19 @@ pub(super) fn keep_stop_first(world: &ProjectWorld, current: Option<&Release>, s
 
 impl Services {
     /// Names the hosts on which an update changes the address of a service that another one depends on.
-    pub(super) fn warn_about_moving_addresses(&self, outline: &mut Outline, hosts: &[HostView]) {
-        let moves = |name: &String| {
-            outline.planned.iter().any(|it| {
+    pub(super) fn warn_about_moving_addresses(&self, plan: &mut DeploymentPlan, hosts: &[HostView]) {
+        let changes_address = |name: &String| {
+            plan.planned.iter().any(|it| {
                 it.service.name == *name
                     && it.change == Change::Changed
                     && it.release.as_ref().is_some_and(|it| it.spec.update.order == Order::StartFirst)
             })
         };
-        let is_client = |it: &&Planned| {
+        let is_client = |it: &&ServicePlan| {
             it.change == Change::Unchanged
-                && it.release.iter().flat_map(|it| &it.spec.depends_on).any(|it| moves(&it.service))
+                && it.release.iter().flat_map(|it| &it.spec.depends_on).any(|it| changes_address(&it.service))
         };
-        let clients: Vec<_> = outline.planned.iter().filter(is_client).flat_map(|it| &it.hosts).collect();
+        let clients: Vec<_> = plan.planned.iter().filter(is_client).flat_map(|it| &it.hosts).collect();
         let outdated = hosts.iter().map(|it| &it.host).filter(|it| {
             clients.contains(&&it.name) && self.live.has_feature(&it.id, SERVICE_ADDRESSES) == Some(false)
         });
@@ -43,6 +43,6 @@ impl Services {
                 )
             })
             .collect();
-        outline.warnings.extend(warnings);
+        plan.warnings.extend(warnings);
     }
 }

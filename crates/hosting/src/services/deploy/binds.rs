@@ -6,13 +6,13 @@ use api::uploads::Upload;
 use compose::{Project, Service};
 use host_proto::desired::is_sha256;
 use host_proto::limits::{MAX_BLOB, MAX_UPLOAD};
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 use model::service::bind::{self, Archive};
-use model::service::{ContainerSpec, Mount, MountSource, Shared, VolumeSpec};
+use model::service::{ContainerSpec, Mount, MountSource, SharedResources, VolumeSpec};
 
 use super::DeployError;
 
-/// Gives each mount its archive.
+/// Attaches each mount's archive.
 pub(super) fn attach(project: &mut Project, uploads: &BTreeMap<String, Upload>) -> Result<(), DeployError> {
     let archives = uploads.iter().map(|(path, upload)| Ok((bind::subpath(path), archive(path, upload)?)));
     let archives: BTreeMap<String, Archive> = archives.collect::<Result<_, DeployError>>()?;
@@ -27,12 +27,13 @@ pub(super) fn attach(project: &mut Project, uploads: &BTreeMap<String, Upload>) 
     Ok(())
 }
 
-/// Moves uploads that no container can change, or ever could, to the volume that ties a service to no host.
-pub(super) fn separate_read_only(world: &ProjectWorld, services: &mut [Service]) {
+/// Moves uploads that are not writable by any container, and never were, to the upload volume, which does not pin a
+/// service to a host.
+pub(super) fn separate_read_only(world: &ProjectSnapshot, services: &mut [Service]) {
     let mounts = services.iter().flat_map(|it| &it.spec.container.mounts);
     let writable: Vec<String> =
         mounts.filter(|it| !it.read_only).filter_map(Mount::bind_subpath).map(str::to_owned).collect();
-    let data = world.volumes.iter().filter(|it| it.spec.name == bind::DATA_VOLUME && !it.doomed);
+    let data = world.volumes.iter().filter(|it| it.spec.name == bind::DATA_VOLUME && !it.pending_deletion);
     let claimed: Vec<&String> = data.flat_map(|it| &it.spec.claims).map(|(_, path)| path).collect();
     let mut volumes = world.project.volumes.clone();
     volumes.push(VolumeSpec { name: bind::UPLOAD_VOLUME.to_owned(), ..VolumeSpec::default() });
@@ -50,7 +51,7 @@ pub(super) fn separate_read_only(world: &ProjectWorld, services: &mut [Service])
                 mount.source = MountSource::Volume { volume: bind::UPLOAD_VOLUME.to_owned(), no_copy: true };
             }
         }
-        spec.shared = Shared::of(&spec.container, &world.project.networks, &volumes);
+        spec.shared = SharedResources::of(&spec.container, &world.project.networks, &volumes);
     }
 }
 
@@ -69,13 +70,13 @@ fn archive(path: &str, upload: &Upload) -> Result<Archive, DeployError> {
 pub(super) fn describe(container: &ContainerSpec) -> Vec<String> {
     let paths: BTreeSet<&str> = container.mounts.iter().filter_map(Mount::bind_subpath).collect();
     let line = |path: &str| {
-        let shown = bind::relative_path(path);
+        let display_path = bind::relative_path(path);
         match container.uploads.get(path).filter(|it| it.files > 0) {
             Some(Archive { files, size_bytes, .. }) => {
                 let noun = if *files == 1 { "file" } else { "files" };
-                format!("{shown}: uploaded ({files} {noun}, {} KiB)", size_bytes.div_ceil(1024))
+                format!("{display_path}: uploaded ({files} {noun}, {} KiB)", size_bytes.div_ceil(1024))
             }
-            None => format!("{shown}: persistent directory on the host"),
+            None => format!("{display_path}: persistent directory on the host"),
         }
     };
     paths.into_iter().map(line).collect()

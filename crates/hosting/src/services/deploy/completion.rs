@@ -1,10 +1,11 @@
-//! A service without `restart` may be a server or a job. What it has been so far decides whether exit code 0 completes it.
+//! Infers whether a service without `restart` is a server or a job. Its history decides whether exit code 0 counts as
+//! completion.
 
-use model::hosting::{ProjectWorld, Release, Service};
+use model::hosting::{ProjectSnapshot, Release, Service};
 use model::service::{Restart, ServiceSpec};
 
-/// A service that is always restarted and has not failed stays so. Releases of older versions are all like that, and the
-/// same files must not replace their containers.
+/// Keeps `Restart::Always` for a service that has it and has not failed. Releases from older versions all use it, and
+/// deploying the same files must not replace their containers.
 pub(super) fn keep_restarting(current: Option<&Release>, has_failed: bool, spec: &mut ServiceSpec) {
     let was_always = current.is_some_and(|it| it.spec.container.restart == Restart::Always);
     if was_always && !has_failed && spec.container.restart == Restart::UnlessCompleted {
@@ -14,7 +15,7 @@ pub(super) fn keep_restarting(current: Option<&Release>, has_failed: bool, spec:
 
 /// Whether a release must keep running because the replicas that it replaces do.
 pub(super) fn replaces_running(
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
     service: &Service,
     current: Option<&Release>,
     next: &Release,

@@ -5,23 +5,23 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use host_proto::desired::Upload;
-use model::hosting::{Phase, ProjectWorld};
+use model::hosting::{Phase, ProjectSnapshot};
 use model::service::bind::{self, Archive};
 use model::service::{ContainerSpec, MountSource};
 use store::StoreError;
 
-use super::{Outline, Services};
+use super::{DeploymentPlan, Services};
 
-/// How many files a line names.
-const NAMED: usize = 20;
+/// Maximum number of files named in one line.
+const MAX_NAMED_FILES: usize = 20;
 
 impl Services {
-    /// One line for each path. `listed` has the files of the new uploads by subpath, since their blobs are sent only
-    /// after the plan is accepted.
+    /// Returns one line per affected path. `listed` holds the files of the new uploads by subpath, because their blobs
+    /// are sent only after the plan is accepted.
     pub(super) async fn deleted_files(
         &self,
-        outline: &Outline,
-        world: &ProjectWorld,
+        plan: &DeploymentPlan,
+        world: &ProjectSnapshot,
         listed: &BTreeMap<String, Vec<String>>,
     ) -> Result<Vec<String>, StoreError> {
         let running = world
@@ -31,32 +31,33 @@ impl Services {
             .filter_map(|it| world.release_of(it));
         let current = world.services.iter().filter_map(|it| world.releases.get(it.current.as_ref()?));
         let before: BTreeMap<_, _> =
-            current.chain(running).flat_map(|it| merged(&it.spec.container)).collect();
-        let next = outline.planned.iter().flat_map(|it| &it.release);
-        let after: BTreeMap<_, _> = next.flat_map(|it| merged(&it.spec.container)).collect();
+            current.chain(running).flat_map(|it| merged_uploads(&it.spec.container)).collect();
+        let next = plan.planned.iter().flat_map(|it| &it.release);
+        let after: BTreeMap<_, _> = next.flat_map(|it| merged_uploads(&it.spec.container)).collect();
         let mut lines = Vec::new();
         for (path, new) in after {
-            let shown = bind::relative_path(path);
+            let display_path = bind::relative_path(path);
             let Some(old) = before.get(path) else {
-                // The service that uploaded them is gone, and its archives with it.
-                let mut claims = world.volumes.iter().filter(|it| !it.doomed).flat_map(|it| &it.spec.claims);
-                if claims.any(|(by, claimed)| {
-                    claimed == path && world.service(by).is_none_or(|it| it.current.is_none())
+                // The service that uploaded them was removed, along with its archives.
+                let mut claims =
+                    world.volumes.iter().filter(|it| !it.pending_deletion).flat_map(|it| &it.spec.claims);
+                if claims.any(|(owner, claimed)| {
+                    claimed == path && world.service(owner).is_none_or(|it| it.current.is_none())
                 }) {
-                    lines.push(unlisted(&shown));
+                    lines.push(describe_unknown_deletions(&display_path));
                 }
                 continue;
             };
             if old.chunks == new.chunks {
                 continue;
             }
-            let kept = match listed.get(path) {
+            let retained = match listed.get(path) {
                 Some(files) => Some(files.iter().map(PathBuf::from).collect()),
                 None => self.archived_files(new).await?,
             };
-            match self.archived_files(old).await?.zip(kept) {
-                Some((old, kept)) => lines.extend(describe(&shown, &deleted(&old, &kept))),
-                None => lines.push(unlisted(&shown)),
+            match self.archived_files(old).await?.zip(retained) {
+                Some((old, retained)) => lines.extend(describe(&display_path, &deleted(&old, &retained))),
+                None => lines.push(describe_unknown_deletions(&display_path)),
             }
         }
         Ok(lines)
@@ -68,7 +69,7 @@ impl Services {
         for chunk in &archive.chunks {
             let sealed = self.store.content(chunk.clone()).await?;
             let opened =
-                sealed.and_then(|it| self.sealer.open(&server_base::blobs::sealed_as(chunk), &it).ok());
+                sealed.and_then(|it| self.sealer.open(&server_base::blobs::seal_name(chunk), &it).ok());
             let Some(bytes) = opened else { return Ok(None) };
             stream = Box::new(stream.chain(io::Cursor::new(bytes)));
         }
@@ -87,7 +88,7 @@ impl Services {
 }
 
 /// The uploads that are merged into a persistent directory. An empty one deletes nothing.
-fn merged(container: &ContainerSpec) -> impl Iterator<Item = (&String, &Archive)> {
+fn merged_uploads(container: &ContainerSpec) -> impl Iterator<Item = (&String, &Archive)> {
     let persistent = container
         .mounts
         .iter()
@@ -97,27 +98,32 @@ fn merged(container: &ContainerSpec) -> impl Iterator<Item = (&String, &Archive)
         .filter(|(_, it)| it.files > 0)
 }
 
-/// The host leaves excluded paths and database directories alone.
-fn deleted<'a>(old: &'a BTreeSet<PathBuf>, kept: &BTreeSet<PathBuf>) -> Vec<&'a Path> {
+/// Returns the files that would be deleted. The host preserves excluded paths and database directories.
+fn deleted<'a>(old: &'a BTreeSet<PathBuf>, retained: &BTreeSet<PathBuf>) -> Vec<&'a Path> {
     let markers = old
         .iter()
         .flat_map(|it| it.ancestors())
         .filter(|it| Upload::DATABASE_MARKERS.iter().any(|marker| it.ends_with(marker)));
     let databases: BTreeSet<&Path> = markers.filter_map(Path::parent).collect();
-    let stays = |file: &Path| file.ancestors().any(|it| kept.contains(it) || databases.contains(it));
-    old.iter().map(PathBuf::as_path).filter(|it| !stays(it)).collect()
+    let is_retained =
+        |file: &Path| file.ancestors().any(|it| retained.contains(it) || databases.contains(it));
+    old.iter().map(PathBuf::as_path).filter(|it| !is_retained(it)).collect()
 }
 
 fn describe(path: &str, files: &[&Path]) -> Option<String> {
-    let names: Vec<_> = files.iter().take(NAMED).map(|it| it.display().to_string()).collect();
-    let more = if files.len() > NAMED { format!(" and {} more", files.len() - NAMED) } else { String::new() };
+    let names: Vec<_> = files.iter().take(MAX_NAMED_FILES).map(|it| it.display().to_string()).collect();
+    let more = if files.len() > MAX_NAMED_FILES {
+        format!(" and {} more", files.len() - MAX_NAMED_FILES)
+    } else {
+        String::new()
+    };
     let noun = if files.len() == 1 { "file" } else { "files" };
     (!files.is_empty()).then(|| {
         format!("{path}: deletes {} {noun} of the previous upload, unless changed on the host: {}{more}; to keep them, pass --no-upload {path}", files.len(), names.join(", "))
     })
 }
 
-fn unlisted(path: &str) -> String {
+fn describe_unknown_deletions(path: &str) -> String {
     format!(
         "{path}: deletes the files of the previous upload that this one lacks; to keep them, pass --no-upload {path}"
     )

@@ -1,14 +1,14 @@
-//! The operator's half of host access: `--allow-host-access` and its audit entry. Placement checks the host's half.
+//! Operator consent for host access: `--allow-host-access` and its audit entry. Placement checks the host's consent.
 
 use std::collections::BTreeMap;
 
 use compose::Project;
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 use model::service::{HostAccess, MountSource, ServiceSpec};
 use serde_json::json;
 use store::AuditEntry;
 
-use super::{Change, Outline};
+use super::{Change, DeploymentPlan};
 
 /// Grants host access to the services that need it. If that is not `allowed`, returns one refusal that lists them all.
 pub(super) fn grant(project: &mut Project, allowed: bool, command: &str) -> Option<String> {
@@ -37,8 +37,8 @@ pub(super) fn grant(project: &mut Project, allowed: bool, command: &str) -> Opti
     (!refused.is_empty()).then(|| format!("these services need host access:\n{}\n{fix}", refused.join("\n")))
 }
 
-/// Whether every service that was granted host access has at least that access in its current release.
-pub(super) fn is_held(world: &ProjectWorld, project: &Project) -> bool {
+/// Whether every service that was granted host access already has at least that access in its current release.
+pub(super) fn is_already_granted(world: &ProjectSnapshot, project: &Project) -> bool {
     project.services.iter().filter(|it| it.spec.host_access).all(|service| {
         let current = world.service(&service.name).and_then(|it| world.releases.get(it.current.as_ref()?));
         current.is_some_and(|current| {
@@ -48,7 +48,7 @@ pub(super) fn is_held(world: &ProjectWorld, project: &Project) -> bool {
     })
 }
 
-/// Host access in enough detail that a wider one is a different one.
+/// Lists a service's host access in enough detail that any widening changes an entry.
 fn grants(spec: &ServiceSpec) -> Vec<String> {
     let container = &spec.container;
     let mut all: Vec<_> = spec.needed_host_access().iter().map(ToString::to_string).collect();
@@ -62,8 +62,9 @@ fn grants(spec: &ServiceSpec) -> Vec<String> {
             all.push(json!(mount.source).to_string());
         }
     }
-    let of_host = spec.shared.volumes.iter().filter(|it| it.engine_name.is_some() || !it.options.is_empty());
-    all.extend(of_host.map(|it| json!([it.engine_name, it.options]).to_string()));
+    let host_volumes =
+        spec.shared.volumes.iter().filter(|it| it.engine_name.is_some() || !it.options.is_empty());
+    all.extend(host_volumes.map(|it| json!([it.engine_name, it.options]).to_string()));
     all
 }
 
@@ -73,7 +74,7 @@ fn inherits(project: &Project, spec: &ServiceSpec) -> bool {
     targets.any(|it| spec.container.engine.inherits_host_access(&it.name, &it.spec.container.engine))
 }
 
-/// What a service needs host access for.
+/// Describes what a service needs host access for.
 pub(super) fn describe(spec: &ServiceSpec) -> String {
     // Only the host knows whether an existing volume is one of its paths.
     let existing = spec
@@ -91,8 +92,8 @@ pub(super) fn describe(spec: &ServiceSpec) -> String {
 }
 
 /// The audit entry of a deployment, with the host access of each service that it changes.
-pub(super) fn audited(entry: &AuditEntry, outline: &Outline) -> AuditEntry {
-    let changed = outline.planned.iter().filter(|it| it.change != Change::Unchanged);
+pub(super) fn audit_entry(entry: &AuditEntry, plan: &DeploymentPlan) -> AuditEntry {
+    let changed = plan.planned.iter().filter(|it| it.change != Change::Unchanged);
     let specs = changed.filter_map(|it| Some((&it.service.name, &it.release.as_ref()?.spec)));
     let granted: BTreeMap<_, _> =
         specs.filter(|(_, spec)| spec.host_access).map(|(name, spec)| (name, describe(spec))).collect();

@@ -1,20 +1,21 @@
-//! `network_mode`, `pid` and `ipc` with `container:NAME`, where another project runs that container. Ours have generated
-//! names, so the release names the service instead, as `container:PROJECT/SERVICE`, and runs on that service's host.
+//! Resolves `network_mode`, `pid` and `ipc` values of `container:NAME` that refer to another project's container.
+//! Muster generates container names, so the release refers to the service instead, as `container:PROJECT/SERVICE`, and
+//! runs on that service's host.
 
 use host_proto::desired::NAMESPACE_MODES;
 use host_proto::id::HostId;
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 use model::service::EngineOverrides;
 
 use super::outline::has_failed;
 use super::{DeployError, Services};
-use crate::services::views::Wanted;
+use crate::services::views::HostViewQuery;
 
 impl Services {
     /// Rewrites the container names that belong to services of other projects.
     pub(super) async fn resolve_containers(
         &self,
-        world: &ProjectWorld,
+        world: &ProjectSnapshot,
         services: &mut [compose::Service],
     ) -> Result<(), DeployError> {
         let joins = |it: &compose::Service| {
@@ -23,7 +24,7 @@ impl Services {
         if !services.iter().any(joins) {
             return Ok(());
         }
-        let hosts = self.host_views(&Wanted::at_home(world, false).everywhere()).await?;
+        let hosts = self.host_views(&HostViewQuery::project_hosts(world, false).all_hosts()).await?;
         let mut others = Vec::new();
         for id in self.store.project_ids().await?.into_iter().filter(|it| *it != world.project.id) {
             others.extend(self.store.project(id.as_str()).await?);
@@ -36,14 +37,14 @@ impl Services {
                 let Some(name) = container(&service.spec.container.engine, field).map(str::to_owned) else {
                     continue;
                 };
-                // The inventory lacks some foreign containers, so a name that works already is left alone.
+                // The inventory omits some foreign containers, so a name that already works is left unchanged.
                 let works =
                     current.is_some_and(|it| container(&it.spec.container.engine, field) == Some(&name));
                 if foreign().filter(|it| it.name == name).map(|it| it.running).max().unwrap_or(works) {
                     continue;
                 }
-                let refused = |why: String| {
-                    DeployError::Refused(vec![format!("{}: container:{name} {why}", service.name)])
+                let refused = |reason: String| {
+                    DeployError::Refused(vec![format!("{}: container:{name} {reason}", service.name)])
                 };
                 let found: Vec<_> = others.iter().flat_map(|it| owners(it, &name)).collect();
                 let (owner, host) = match found.as_slice() {
@@ -77,11 +78,12 @@ fn container<'a>(engine: &'a EngineOverrides, field: &str) -> Option<&'a str> {
     engine.host_config.get(field)?.as_str()?.strip_prefix("container:")
 }
 
-/// The services of a project that go by a container name, as `PROJECT/SERVICE`, with the host of their first replica. A
-/// release has its `container_name` among the aliases, unless that equals the service's name.
-fn owners<'a>(project: &'a ProjectWorld, name: &'a str) -> impl Iterator<Item = (String, &'a HostId)> {
+/// Returns the project's services that match a container name, as `PROJECT/SERVICE`, with the host of their first
+/// replica. A release lists its `container_name` among its aliases, unless that equals the service name.
+fn owners<'a>(project: &'a ProjectSnapshot, name: &'a str) -> impl Iterator<Item = (String, &'a HostId)> {
     project.services.iter().filter_map(move |service| {
-        let first = project.replicas_of(&service.id).filter(|it| it.stays()).min_by_key(|it| it.number)?;
+        let first =
+            project.replicas_of(&service.id).filter(|it| it.is_active()).min_by_key(|it| it.number)?;
         let mut aliases =
             project.release_of(first)?.spec.container.networks.iter().flat_map(|it| &it.aliases);
         let prefixes = std::iter::once(&project.project.name)

@@ -1,18 +1,18 @@
-//! An outline as the API tells it, and in words.
+//! Renders a deployment plan as API types and text.
 
 use api::services::{Plan, PlannedService};
 use api::uploads::DeployPlan;
 
-use super::outline::update_words;
-use super::{Change, Outline, Planned};
+use super::outline::describe_update;
+use super::{Change, DeploymentPlan, ServicePlan};
 
-impl Outline {
-    /// As the API tells it.
-    pub(crate) fn told(&self) -> DeployPlan {
+impl DeploymentPlan {
+    /// Converts the plan to its API representation.
+    pub(crate) fn to_api(&self) -> DeployPlan {
         let destructive = self.destructive.iter().map(|line| format!("! {line}"));
         let mut plan = DeployPlan::from(Plan {
             project: self.project.name.clone(),
-            services: self.planned.iter().map(told).collect(),
+            services: self.planned.iter().map(service_to_api).collect(),
             warnings: self.warnings.clone(),
             refusals: self.refusals.clone(),
             text: destructive.chain(self.planned.iter().flat_map(lines)).collect(),
@@ -22,19 +22,19 @@ impl Outline {
     }
 }
 
-fn told(planned: &Planned) -> PlannedService {
+fn service_to_api(planned: &ServicePlan) -> PlannedService {
     PlannedService {
         name: planned.service.name.clone(),
         change: planned.change.as_str().to_owned(),
         changes: details(planned),
         replicas_before: planned.before,
         replicas_after: planned.after(),
-        update: update_words(planned),
+        update: describe_update(planned),
         hosts: planned.hosts.clone(),
     }
 }
 
-fn lines(planned: &Planned) -> Vec<String> {
+fn lines(planned: &ServicePlan) -> Vec<String> {
     let name = &planned.service.name;
     let hosts =
         if planned.hosts.is_empty() { String::new() } else { format!(" on {}", planned.hosts.join(", ")) };
@@ -43,8 +43,8 @@ fn lines(planned: &Planned) -> Vec<String> {
     let image = planned.release.as_ref().map(|it| it.spec.container.image.short()).unwrap_or_default();
     let first = match planned.change {
         Change::New => format!("+ {name}: {replicas} of {image}{hosts}"),
-        Change::Changed => format!("~ {name}: {replicas}{hosts}, {}", update_words(planned)),
-        Change::Scaled => format!("~ {name}: {replicas}{hosts}, {}", update_words(planned)),
+        Change::Changed => format!("~ {name}: {replicas}{hosts}, {}", describe_update(planned)),
+        Change::Scaled => format!("~ {name}: {replicas}{hosts}, {}", describe_update(planned)),
         Change::Unchanged => format!("= {name}: {replicas} of {image}{hosts}"),
         Change::Removed => {
             let count = planned.before;
@@ -58,8 +58,8 @@ fn lines(planned: &Planned) -> Vec<String> {
     std::iter::once(first).chain(more).collect()
 }
 
-/// What changes about a service, then its relative bind mounts and its host access.
-fn details(planned: &Planned) -> Vec<String> {
+/// Lists a service's changes, then its relative bind mounts and its host access.
+fn details(planned: &ServicePlan) -> Vec<String> {
     let mut lines: Vec<String> = planned.changes.iter().chain(&planned.spread).cloned().collect();
     if let Some(release) = planned.release.as_ref().filter(|_| planned.change != Change::Unchanged) {
         let spec = &release.spec;

@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use compose::Service;
-use model::hosting::ProjectWorld;
+use model::hosting::ProjectSnapshot;
 use model::service::Port;
 
 use super::{DeployError, Services};
-use crate::services::views::Wanted;
+use crate::services::views::HostViewQuery;
 
-/// Below Linux's range for outgoing connections.
-const AUTOMATIC: RangeInclusive<u16> = 30_000..=32_767;
+/// Range for automatically assigned ports, below Linux's ephemeral port range.
+const AUTOMATIC_PORTS: RangeInclusive<u16> = 30_000..=32_767;
 
 impl Services {
-    /// The services with a host port in place of each 0.
+    /// Returns the services with each host port 0 replaced by an assigned port.
     pub(super) async fn with_host_ports(
         &self,
-        world: &ProjectWorld,
+        world: &ProjectSnapshot,
         services: &[Service],
     ) -> Result<Vec<Service>, DeployError> {
         let mut services = services.to_vec();
@@ -28,18 +28,18 @@ impl Services {
         }
         let mut used: BTreeSet<u16> =
             world.releases.values().flat_map(|it| &it.spec.ports).map(|it| it.host).collect();
-        for view in self.host_views(&Wanted::at_home(world, true).everywhere()).await? {
+        for view in self.host_views(&HostViewQuery::project_hosts(world, true).all_hosts()).await? {
             used.extend(view.ports.keys().map(|(port, _)| *port).chain(view.foreign_ports));
         }
         for service in &mut services {
-            let current = world.service(&service.name).and_then(|it| world.wanted(it).release);
+            let current = world.service(&service.name).and_then(|it| world.desired(it).release);
             for port in service.spec.ports.iter_mut().filter(|it| it.host == 0) {
                 let before = current.iter().flat_map(|it| &it.spec.ports);
                 let before = before.filter(|it| {
-                    AUTOMATIC.contains(&it.host) && **it == Port { host: it.host, ..port.clone() }
+                    AUTOMATIC_PORTS.contains(&it.host) && **it == Port { host: it.host, ..port.clone() }
                 });
                 let mut candidates =
-                    before.map(|it| it.host).chain(AUTOMATIC.filter(|it| !used.contains(it)));
+                    before.map(|it| it.host).chain(AUTOMATIC_PORTS.filter(|it| !used.contains(it)));
                 port.host = candidates.find(|it| assigned.insert(*it)).ok_or_else(|| {
                     DeployError::Refused(vec![format!(
                         "{}: no automatic host port is free; set one under ports:",

@@ -1,41 +1,41 @@
-//! Deployments that need no files: back to an older release, to another number of replicas, and away.
+//! Deployments that need no Compose files: rollback, scaling and removal.
 
-use model::hosting::{Deployment, DeploymentState, Project, ProjectWorld, Release, Replica, Service};
+use model::hosting::{Deployment, DeploymentState, Project, ProjectSnapshot, Release, Replica, Service};
 use model::service::{MAX_REPLICAS, NetworkSpec, Scale};
 use scheduler::storage::rollback_conflict;
 use server_base::clock;
 use store::{AuditEntry, Expected, ProjectWrite, StoreError};
 
-use super::outline::compared;
-use super::{Change, DeployError, Outline, Planned, Services, new_release};
+use super::outline::compare_releases;
+use super::{Change, DeployError, DeploymentPlan, ServicePlan, Services, new_release};
 
-/// So often is a removal worked out anew when the project was changed in between.
-const TRIES: u32 = 10;
+/// Maximum attempts to plan a removal while the project changes concurrently.
+const MAX_ATTEMPTS: u32 = 10;
 
 impl Services {
-    /// What going to an older release would do; if none is named, the last one before the current one that served somebody.
+    /// Plans a rollback. The default target is the last successful release with replicas before the current one.
     pub(crate) async fn plan_rollback(
         &self,
         project: &str,
         service: &str,
         to: Option<u32>,
-    ) -> Result<Outline, DeployError> {
+    ) -> Result<DeploymentPlan, DeployError> {
         let (world, service) = self.find(project, service).await?;
         let current = service.current.as_ref().and_then(|id| world.releases.get(id));
         let releases = self.store.releases(service.id.clone(), 1000).await?;
         let target = match (to, current) {
             (Some(number), _) => releases.into_iter().find(|it| it.number == number),
             (None, current) => {
-                let good = self.store.good_releases(service.id.clone()).await?;
+                let successful = self.store.good_releases(service.id.clone()).await?;
                 let before = current.map_or(u32::MAX, |current| current.number);
-                // One without replicas served nobody.
-                let served = |it: &Release| good.contains(&it.id) && it.spec.scale.count() > 0;
+                // A release without replicas never served traffic.
+                let served = |it: &Release| successful.contains(&it.id) && it.spec.scale.count() > 0;
                 releases.into_iter().find(|it| it.number < before && served(it))
             }
         };
         let target = target.ok_or_else(|| {
             let name = &service.name;
-            DeployError::Unknown(match to {
+            DeployError::NotFound(match to {
                 Some(number) => format!(
                     "{project}/{name} has no release {number}; see muster services releases {project}/{name}"
                 ),
@@ -61,24 +61,24 @@ impl Services {
             target.container_hash = format!("{}-{}", target.container_hash, target.id);
         }
         let (change, mut changes) =
-            current.map_or((Change::New, Vec::new()), |it| compared(it, &target, false));
+            current.map_or((Change::New, Vec::new()), |it| compare_releases(it, &target, false));
         changes.extend(note);
-        let disagrees =
-            disagreement(&world, &service, &target).or_else(|| rollback_conflict(&world, &service, &target));
-        let planned = planned(&world, &service, Some(target), is_copy, (change, changes));
-        let mut outline = self.outlined(world, vec![planned]).await?;
-        outline.refusals.extend(disagrees);
-        Ok(outline)
+        let conflict = network_conflict(&world, &service, &target)
+            .or_else(|| rollback_conflict(&world, &service, &target));
+        let planned = service_plan(&world, &service, Some(target), is_copy, (change, changes));
+        let mut plan = self.plan_for_services(world, vec![planned]).await?;
+        plan.refusals.extend(conflict);
+        Ok(plan)
     }
 
-    /// What another number of replicas would do.
+    /// Plans a change of the replica count.
     pub(crate) async fn plan_scale(
         &self,
         project: &str,
         service: &str,
         count: u32,
-    ) -> Result<Outline, DeployError> {
-        let (world, service, current) = self.with_current(project, service).await?;
+    ) -> Result<DeploymentPlan, DeployError> {
+        let (world, service, current) = self.find_with_current_release(project, service).await?;
         if count > MAX_REPLICAS {
             return Err(DeployError::Input(format!("a service can have at most {MAX_REPLICAS} replicas")));
         }
@@ -104,87 +104,88 @@ impl Services {
             Scale::Singleton if count == 1 => Scale::Singleton,
             Scale::Singleton | Scale::Replicas { .. } => Scale::Replicas { count },
         };
-        self.rescaled(world, &service, &current, scale).await
+        self.plan_rescale(world, &service, &current, scale).await
     }
 
-    /// What removing a service would do, or all services of a project.
+    /// Plans the removal of a service, or of all services of a project.
     pub(crate) async fn plan_removal(
         &self,
         project: &str,
         service: Option<&str>,
-    ) -> Result<Outline, DeployError> {
+    ) -> Result<DeploymentPlan, DeployError> {
         let found = self.store.project(project).await?;
-        let world = found.ok_or_else(|| DeployError::Unknown(format!("there is no project {project}")))?;
+        let world = found.ok_or_else(|| DeployError::NotFound(format!("there is no project {project}")))?;
         if let Some(name) = service {
             world.service(name).ok_or_else(|| no_service(project, name))?;
         }
-        let going = world.services.iter().filter(|it| service.is_none_or(|name| name == it.name));
-        // What a host that is gone still has to remove is no reason to begin once more.
-        let going = going.filter(|it| {
-            let under_way =
+        let removed = world.services.iter().filter(|it| service.is_none_or(|name| name == it.name));
+        // Replicas that only await removal on an offline host do not need another deployment.
+        let removed = removed.filter(|it| {
+            let in_progress =
                 world.deployment.iter().flat_map(|it| &it.items).any(|item| item.service_id == it.id);
-            under_way || it.current.is_some() || world.replicas_of(&it.id).any(Replica::stays)
+            in_progress || it.current.is_some() || world.replicas_of(&it.id).any(Replica::is_active)
         });
         let planned: Vec<_> =
-            going.map(|it| planned(&world, it, None, false, (Change::Removed, Vec::new()))).collect();
+            removed.map(|it| service_plan(&world, it, None, false, (Change::Removed, Vec::new()))).collect();
         if service.is_some() {
-            return self.outlined(world, planned).await;
+            return self.plan_for_services(world, planned).await;
         }
-        // A deployment that is under way gives way: whatever holds it up, a project can be removed.
-        Ok(Outline::new(world.project, planned))
+        // Supersede any running deployment: a project can be removed even if that deployment is stuck.
+        Ok(DeploymentPlan::new(world.project, planned))
     }
 
-    /// Begins to remove all of a project; `None` when nothing has to stop. What the controller writes meanwhile about a
-    /// deployment that is under way is no reason to give up.
+    /// Starts removing a project. Returns `None` if nothing has to stop. Retries if the controller concurrently updates
+    /// a running deployment.
     pub(crate) async fn begin_removal(
         &self,
         project: &str,
         author: &str,
         entry: &AuditEntry,
     ) -> Result<Option<Deployment>, DeployError> {
-        let mut tries = 0;
+        let mut attempts = 0;
         loop {
-            let outline = self.plan_removal(project, None).await?;
-            tries += 1;
-            match self.begin_outlined(&outline, author, "remove the project", entry).await {
-                Err(DeployError::Store(StoreError::Changed(_))) if tries < TRIES => {}
-                begun => return begun,
+            let plan = self.plan_removal(project, None).await?;
+            attempts += 1;
+            match self.start_planned(&plan, author, "remove the project", entry).await {
+                Err(DeployError::Store(StoreError::Changed(_))) if attempts < MAX_ATTEMPTS => {}
+                result => return result,
             }
         }
     }
 
-    /// Begins what was outlined; `None` when there is nothing to do.
-    pub(crate) async fn begin_outlined(
+    /// Starts a planned deployment. Returns `None` if there is nothing to do.
+    pub(crate) async fn start_planned(
         &self,
-        outline: &Outline,
+        plan: &DeploymentPlan,
         author: &str,
         message: &str,
         entry: &AuditEntry,
     ) -> Result<Option<Deployment>, DeployError> {
-        if !outline.refusals.is_empty() {
-            return Err(DeployError::Refused(outline.refusals.clone()));
+        if !plan.refusals.is_empty() {
+            return Err(DeployError::Refused(plan.refusals.clone()));
         }
-        if outline.is_nothing() {
+        if plan.is_noop() {
             return Ok(None);
         }
-        self.begin(outline, None, author, message, entry).await.map(Some)
+        self.start_deployment(plan, None, author, message, entry).await.map(Some)
     }
 
-    /// Marks the volumes of a project to go with all that is in them, once nothing uses them any more.
-    pub(crate) async fn doom_volumes(
+    /// Marks a project's volumes for deletion, including their data, once they are no longer in use.
+    pub(crate) async fn mark_volumes_for_deletion(
         &self,
-        world: &ProjectWorld,
+        world: &ProjectSnapshot,
         entry: &AuditEntry,
     ) -> Result<(), DeployError> {
-        let doomed: Vec<_> = world.volumes.iter().map(|it| ProjectWrite::Doom(it.id.clone())).collect();
-        if doomed.is_empty() {
+        let deletions: Vec<_> =
+            world.volumes.iter().map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())).collect();
+        if deletions.is_empty() {
             return Ok(());
         }
         let names: Vec<&str> = world.volumes.iter().map(|it| it.spec.name.as_str()).collect();
         tracing::warn!(user = %entry.actor.name, "deleting volumes {} of {}",
             names.join(", "), world.project.name);
         let project = world.project.id.clone();
-        self.store.write_steps(project, Expected::Any, doomed, Vec::new(), clock::now()).await?;
+        self.store.write_steps(project, Expected::Any, deletions, Vec::new(), clock::now()).await?;
         world.volumes.iter().for_each(|it| self.live.state_changed(&it.host_id));
         Ok(())
     }
@@ -193,37 +194,37 @@ impl Services {
         &self,
         project: &str,
         service: &str,
-    ) -> Result<(ProjectWorld, Service), DeployError> {
+    ) -> Result<(ProjectSnapshot, Service), DeployError> {
         let world = self.store.project(project).await?.ok_or_else(|| no_service(project, service))?;
         let found = world.service(service).cloned().ok_or_else(|| no_service(project, service))?;
         Ok((world, found))
     }
 
-    pub(super) async fn outlined(
+    pub(super) async fn plan_for_services(
         &self,
-        world: ProjectWorld,
-        planned: Vec<Planned>,
-    ) -> Result<Outline, DeployError> {
+        world: ProjectSnapshot,
+        planned: Vec<ServicePlan>,
+    ) -> Result<DeploymentPlan, DeployError> {
         let project: Project = world.project.clone();
-        let mut outline = Outline::new(project, planned);
+        let mut plan = DeploymentPlan::new(project, planned);
         if let Some(deployment) = &world.deployment {
             let (number, state) = (deployment.id.0, deployment.state.as_str());
             let abort = match deployment.state {
                 DeploymentState::Running => format!(", or abort it: muster deployments abort {number}"),
                 _ => String::new(),
             };
-            outline.refusals.push(format!(
+            plan.refusals.push(format!(
                 "deployment {number} of {} is {state}; wait for it to finish{abort}",
-                outline.project.name
+                plan.project.name
             ));
         }
-        Ok(self.placed(outline, &world).await?)
+        Ok(self.place_plan(plan, &world).await?)
     }
 }
 
-/// Why a release cannot stand beside those that the other services run: they say another thing of a network that they share,
-/// and either it would be open for whom it should be closed, or closed for whom it should be open.
-fn disagreement(world: &ProjectWorld, service: &Service, target: &Release) -> Option<String> {
+/// Checks whether a release conflicts with the other services' current releases: if they disagree on whether a shared
+/// network is internal, one side would get the wrong isolation.
+fn network_conflict(world: &ProjectSnapshot, service: &Service, target: &Release) -> Option<String> {
     let others = world.services.iter().filter(|it| it.id != service.id);
     let others =
         others.filter_map(|it| Some((it, it.current.as_ref().and_then(|id| world.releases.get(id))?)));
@@ -232,30 +233,30 @@ fn disagreement(world: &ProjectWorld, service: &Service, target: &Release) -> Op
         let differs =
             |it: &&NetworkSpec| shared.network(&it.name).is_some_and(|theirs| theirs.internal != it.internal);
         let Some(network) = target.spec.shared.networks.iter().find(differs) else { continue };
-        let (closed, open) = if network.internal { (service, other) } else { (other, service) };
+        let (isolated, open) = if network.internal { (service, other) } else { (other, service) };
         let (name, number, network) = (&service.name, target.number, &network.name);
         return Some(format!(
             "{name}: release {number} would make network {network} internal for {} but not for {}; deploy \
              files that define it consistently",
-            closed.name, open.name
+            isolated.name, open.name
         ));
     }
     None
 }
 
 fn no_service(project: &str, service: &str) -> DeployError {
-    DeployError::Unknown(format!("there is no service {project}/{service}"))
+    DeployError::NotFound(format!("there is no service {project}/{service}"))
 }
 
-pub(super) fn planned(
-    world: &ProjectWorld,
+pub(super) fn service_plan(
+    world: &ProjectSnapshot,
     service: &Service,
     release: Option<Release>,
     is_new_release: bool,
     (change, changes): (Change, Vec<String>),
-) -> Planned {
+) -> ServicePlan {
     let current = service.current.as_ref().and_then(|id| world.releases.get(id));
-    Planned {
+    ServicePlan {
         service: service.clone(),
         is_new_service: false,
         release,

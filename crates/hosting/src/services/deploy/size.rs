@@ -1,44 +1,46 @@
-//! Whether what hosts would have to be told still goes into one message. A state that does not is never sent, and everybody
-//! else's deployments on that host would wait for it too: such a plan is refused.
+//! Checks that each host's desired state still fits in one message. An oversized state is never sent and would block
+//! every other deployment on that host, so such a plan is refused.
 
 use std::collections::BTreeMap;
 
 use host_proto::id::{FileId, HostId};
-use model::hosting::{Host, ProjectWorld, Release};
+use model::hosting::{Host, ProjectSnapshot, Release};
 use scheduler::HostView;
-use scheduler::size::{MOST, replica_bytes};
+use scheduler::size::{MAX_STATE_BYTES, replica_bytes};
 use store::StoreError;
 
-use super::{Outline, Planned, Services};
+use super::{DeploymentPlan, ServicePlan, Services};
 
-/// A plan that adds less than this to a host is not looked at: there is so much room at least.
-const LITTLE: usize = 64 << 10;
+/// Plans that add less than this to a host are not checked: there is always at least this much headroom.
+const MIN_CHECKED_GROWTH: usize = 64 << 10;
 
 /// What a deployment adds to the state of a host, in bytes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Growth {
     host: String,
-    comes: usize,
-    goes: usize,
-    /// The service that adds most: how much, with how many replicas, and its name.
+    added: usize,
+    removed: usize,
+    /// The service that adds the most: bytes, replica count and name.
     largest: (usize, usize, String),
 }
 
 impl Growth {
-    /// As much as this comes in the end. What goes only does so when the last of it is replaced, one after another.
+    /// Net growth once the deployment finishes. Replicas are replaced one at a time, so the removed bytes are fully
+    /// freed only after the last one.
     fn bytes(&self) -> usize {
-        self.comes.saturating_sub(self.goes)
+        self.added.saturating_sub(self.removed)
     }
 }
 
-/// By host.
+/// Growth by host.
 pub(super) type Growths = BTreeMap<HostId, Growth>;
 
-/// Adds what a service adds to its hosts: `chosen` for each replica that comes, `sizes` of the files that came along.
+/// Adds a service's growth to its hosts. `chosen` has one entry per new replica, and `sizes` holds the sizes of the
+/// request's files.
 pub(super) fn add(
     growths: &mut Growths,
-    world: &ProjectWorld,
-    planned: &Planned,
+    world: &ProjectSnapshot,
+    planned: &ServicePlan,
     release: &Release,
     chosen: &[&HostView],
     sizes: &BTreeMap<FileId, usize>,
@@ -48,51 +50,61 @@ pub(super) fn add(
         let bytes = replica_bytes(world, service, release, &view.host);
         let growth = growths.entry(view.host.id.clone()).or_default();
         growth.host.clone_from(&view.host.name);
-        growth.comes += bytes;
-        let mine =
+        growth.added += bytes;
+        let candidate =
             if growth.largest.2 == service.name { growth.largest.clone() } else { (0, 0, String::new()) };
-        let mine = (mine.0 + bytes, mine.1 + 1, service.name.clone());
-        growth.largest = growth.largest.clone().max(mine);
+        let candidate = (candidate.0 + bytes, candidate.1 + 1, service.name.clone());
+        growth.largest = growth.largest.clone().max(candidate);
     }
     for (id, growth) in growths.iter_mut().filter(|(id, _)| chosen.iter().any(|view| view.host.id == **id)) {
-        // In base64.
-        growth.comes += release.files.values().filter_map(|it| sizes.get(it)).sum::<usize>() / 3 * 4;
-        growth.goes += going(world, planned, release, id, chosen);
+        // Files are sent base64-encoded.
+        growth.added += release.files.values().filter_map(|it| sizes.get(it)).sum::<usize>() / 3 * 4;
+        growth.removed += replaced_bytes(world, planned, release, id, chosen);
     }
 }
 
-/// What replicas that are replaced there take.
-fn going(world: &ProjectWorld, planned: &Planned, next: &Release, id: &HostId, hosts: &[&HostView]) -> usize {
+/// Returns the size of the replicas that are replaced on a host.
+fn replaced_bytes(
+    world: &ProjectSnapshot,
+    planned: &ServicePlan,
+    next: &Release,
+    id: &HostId,
+    hosts: &[&HostView],
+) -> usize {
     let host: Option<&Host> = hosts.iter().find(|view| view.host.id == *id).map(|view| &view.host);
-    let old = world.replicas_of(&planned.service.id).filter(|it| it.host_id == *id && it.stays());
+    let old = world.replicas_of(&planned.service.id).filter(|it| it.host_id == *id && it.is_active());
     let old = old.filter_map(|it| world.release_of(it)).filter(|it| it.container_hash != next.container_hash);
     old.filter_map(|it| Some(replica_bytes(world, &planned.service, it, host?))).sum()
 }
 
 impl Services {
-    /// An outline with a refusal for each host whose state would be too large.
-    pub(super) async fn weighed(&self, mut outline: Outline) -> Result<Outline, StoreError> {
-        for (id, growth) in &outline.growths {
-            if growth.bytes() < LITTLE {
+    /// Adds a refusal for each host whose desired state would be too large.
+    pub(super) async fn check_state_size(
+        &self,
+        mut plan: DeploymentPlan,
+    ) -> Result<DeploymentPlan, StoreError> {
+        for (id, growth) in &plan.growths {
+            if growth.bytes() < MIN_CHECKED_GROWTH {
                 continue;
             }
-            let now = self.desired(id).await?;
-            let now = now.and_then(|(state, _)| serde_json::to_vec(&state).ok()).map_or(0, |text| text.len());
-            let total = now + growth.bytes();
-            if total > MOST {
+            let current = self.load_desired_state(id).await?;
+            let current =
+                current.and_then(|(state, _)| serde_json::to_vec(&state).ok()).map_or(0, |text| text.len());
+            let total = current + growth.bytes();
+            if total > MAX_STATE_BYTES {
                 let (bytes, count, service) = &growth.largest;
-                outline.refusals.push(format!(
+                plan.refusals.push(format!(
                     "{service}: the desired state of {} would be {}, including {} for {count} replicas of \
                      this service, but the limit is {}; use fewer replicas, or smaller variables, labels \
                      and files",
                     growth.host,
                     mib(total),
                     mib(*bytes),
-                    mib(MOST)
+                    mib(MAX_STATE_BYTES)
                 ));
             }
         }
-        Ok(outline)
+        Ok(plan)
     }
 }
 

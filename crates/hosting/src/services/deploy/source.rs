@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::hosting::project_sources::{NewSource, StoredSource, VariableChanges};
 
-use super::{DeployError, Services, Wish, host_access};
+use super::{DeployError, Services, ValidatedDeployment, host_access};
 
-/// The most variables of a project.
+/// Maximum number of variables per project.
 const MAX_VARIABLES: usize = 1000;
-/// The most bytes of their names and values together.
+/// Maximum total size of their names and values, in bytes.
 const MAX_VARIABLE_BYTES: usize = 1 << 20;
 
 /// The stored document.
@@ -34,22 +34,28 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// The request with the project's variables in place.
+    /// Returns the request with the project's variables applied.
     pub(crate) fn effective(&self) -> DeployRequest {
         let mut request = self.request.clone();
         request.variables.extend(self.project_variables.clone());
         request
     }
 
-    /// Options that applied to one deployment only are left out.
+    /// Serializes the source, omitting options that apply to a single deployment.
     pub(super) fn to_store(&self) -> Result<NewSource, StoreError> {
         let mut stored = self.clone();
         let request = &mut stored.request;
-        (request.message, request.force, request.adopt) = (String::new(), false, None);
-        (request.allow_host_access, request.keep_host_access) = (false, false);
+        request.message = String::new();
+        request.force = false;
+        request.adopt = None;
+        request.allow_host_access = false;
+        request.keep_host_access = false;
+
         let mut blobs = Vec::new();
         if let Some(build) = &mut request.build {
-            (build.no_cache, build.pull, build.ids) = (false, false, Vec::new());
+            build.no_cache = false;
+            build.pull = false;
+            build.ids = Vec::new();
             blobs.extend(build.services.values().flat_map(|it| it.contexts.values().flatten().cloned()));
         }
         let text = serde_json::to_string(&stored).map_err(|_| StoreError::Corrupt("source"))?;
@@ -65,7 +71,7 @@ impl Source {
         Ok(source)
     }
 
-    /// Applies what a redeployment's request says itself.
+    /// Applies the overrides in a redeploy request.
     fn overlay(&mut self, body: &DeployRequest) {
         let request = &mut self.request;
         if !body.files.is_empty() {
@@ -81,12 +87,17 @@ impl Source {
         request.uploads.extend(body.uploads.clone());
         request.upload_files.retain(|path, _| !body.uploads.contains_key(path));
         request.upload_files.extend(body.upload_files.clone());
-        (request.message, request.force) = (body.message.clone(), body.force);
-        (request.allow_host_access, request.keep_host_access) = (body.allow_host_access, true);
-        if let Some((build, given)) = request.build.as_mut().zip(body.build.as_ref()) {
-            build.services.extend(given.services.clone());
-            (build.no_cache, build.pull, build.ids) = (given.no_cache, given.pull, given.ids.clone());
-            if given.no_cache || given.pull {
+        request.message = body.message.clone();
+        request.force = body.force;
+        request.allow_host_access = body.allow_host_access;
+        request.keep_host_access = true;
+
+        if let Some((build, requested)) = request.build.as_mut().zip(body.build.as_ref()) {
+            build.services.extend(requested.services.clone());
+            build.no_cache = requested.no_cache;
+            build.pull = requested.pull;
+            build.ids = requested.ids.clone();
+            if requested.no_cache || requested.pull {
                 self.images.clear();
             }
         }
@@ -95,7 +106,8 @@ impl Source {
     fn warnings(&self, is_redeploy: bool) -> Vec<String> {
         let request = &self.request;
         let overridden = request.variables.iter().filter(|(name, value)| {
-            !is_redeploy && self.project_variables.get(*name).is_some_and(|own| own != *value)
+            !is_redeploy
+                && self.project_variables.get(*name).is_some_and(|project_value| project_value != *value)
         });
         let texts = || request.files.iter().map(|it| &it.text).chain(request.env_files.values());
         let unused = self
@@ -112,25 +124,29 @@ impl Source {
 }
 
 impl Services {
-    /// Reads a request, with the stored source that it refers to and the project's variables.
-    pub(crate) async fn read_wish(&self, project: &str, body: &DeployRequest) -> Result<Wish, DeployError> {
+    /// Parses and validates a request, together with the stored source that it refers to and the project's variables.
+    pub(crate) async fn validate_deployment(
+        &self,
+        project: &str,
+        body: &DeployRequest,
+    ) -> Result<ValidatedDeployment, DeployError> {
         let mut source = match &body.redeploy {
-            Some(redeploy) => self.redeployed(project, redeploy, body).await?,
+            Some(redeploy) => self.redeploy_source(project, redeploy, body).await?,
             None => Source { request: body.clone(), ..Source::default() },
         };
         source.project_variables = self.variables_after(project, &source.changes).await?;
         let mut request = source.effective();
-        let keeps = request.keep_host_access && !request.allow_host_access;
-        let mut wish = Wish::read(project, &request)?;
-        if let Some(world) = if keeps { self.store.project(project).await? } else { None } {
+        let keep_access = request.keep_host_access && !request.allow_host_access;
+        let mut validated = ValidatedDeployment::parse(project, &request)?;
+        if let Some(world) = if keep_access { self.store.project(project).await? } else { None } {
             request.allow_host_access = true;
-            let allowed = Wish::read(project, &request)?;
-            if host_access::is_held(&world, &allowed.compose) {
-                wish = allowed;
+            let allowed = ValidatedDeployment::parse(project, &request)?;
+            if host_access::is_already_granted(&world, &allowed.compose) {
+                validated = allowed;
             }
         }
-        let builds = wish.compose.services.iter().filter_map(|it| it.build.as_ref());
-        let secrets = wish.compose.secrets.iter().map(|it| &it.source);
+        let builds = validated.compose.services.iter().filter_map(|it| it.build.as_ref());
+        let secrets = validated.compose.secrets.iter().map(|it| &it.source);
         for secret in secrets.chain(builds.flat_map(|it| it.secrets.values())) {
             if let SecretSource::Variable(name) = secret
                 && !source.secret_variables.contains(name)
@@ -138,12 +154,12 @@ impl Services {
                 source.secret_variables.push(name.clone());
             }
         }
-        wish.warnings = source.warnings(body.redeploy.is_some());
-        wish.source = source;
-        Ok(wish)
+        validated.warnings = source.warnings(body.redeploy.is_some());
+        validated.source = source;
+        Ok(validated)
     }
 
-    async fn redeployed(
+    async fn redeploy_source(
         &self,
         project: &str,
         redeploy: &Redeploy,
@@ -172,10 +188,11 @@ impl Services {
     ) -> Result<StoredSource, DeployError> {
         let world = self.store.project(project).await?;
         let id =
-            world.ok_or_else(|| DeployError::Unknown(format!("there is no project {project}")))?.project.id;
+            world.ok_or_else(|| DeployError::NotFound(format!("there is no project {project}")))?.project.id;
         let Some(text) = deployment else {
             let found = self.store.project_source(id, None).await?;
-            return found.ok_or_else(|| DeployError::Unknown(format!("{project} has not been deployed yet")));
+            return found
+                .ok_or_else(|| DeployError::NotFound(format!("{project} has not been deployed yet")));
         };
         let found = match text.parse() {
             Ok(number) => self.store.deployment(DeploymentId(number)).await?,
@@ -183,15 +200,15 @@ impl Services {
         };
         let deployment = found
             .filter(|it| it.project_id == id)
-            .ok_or_else(|| DeployError::Unknown(format!("{project} has no deployment {text}")))?;
+            .ok_or_else(|| DeployError::NotFound(format!("{project} has no deployment {text}")))?;
         self.store.project_source(id, Some(deployment.id)).await?.ok_or_else(|| {
-            DeployError::Unknown(format!(
+            DeployError::NotFound(format!(
                 "the files of deployment {text} were not kept; omit it for the latest"
             ))
         })
     }
 
-    /// The project's variables as they would be after some changes, which are checked.
+    /// Validates `changes` and returns the project's variables with them applied.
     pub(crate) async fn variables_after(
         &self,
         project: &str,
@@ -224,7 +241,7 @@ impl Services {
         Ok(all)
     }
 
-    /// A stored source, without the contents of secrets.
+    /// Exports a stored source, without the contents of secrets.
     pub(crate) async fn export(
         &self,
         project: &str,
@@ -242,15 +259,20 @@ impl Services {
         let built =
             request.build.iter().flat_map(|it| &it.services).filter(|(_, it)| !it.contexts.is_empty());
         out.omitted.extend(built.map(|(service, _)| format!("build context of {service}")));
-        (out.project, out.complete) = (project.to_owned(), stored.complete);
+        out.project = project.to_owned();
+        out.complete = stored.complete;
         out.deployment = stored.deployment.map(|it| it.0.to_string());
-        (out.files, out.variables, out.profiles) = (request.files, request.variables, request.profiles);
-        (out.env_files, out.config_files) = (request.env_files, request.config_files);
+        out.files = request.files;
+        out.variables = request.variables;
+        out.profiles = request.profiles;
+        out.env_files = request.env_files;
+        out.config_files = request.config_files;
+
         Ok(out)
     }
 
-    /// Stores the source of a deployment that has nothing to do, if it differs from the current one.
-    pub(super) async fn keep_unchanged(
+    /// Stores the source of a no-op deployment, if it differs from the current one.
+    pub(super) async fn store_noop_source(
         &self,
         project: &host_proto::id::ProjectId,
         source: NewSource,

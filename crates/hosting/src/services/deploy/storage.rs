@@ -1,35 +1,35 @@
-//! The data side of a plan: adoption from Docker Compose, directories that are used in place, and the review of volumes.
+//! Storage planning: adoption from Docker Compose, directories used in place, and volume checks.
 
 use std::collections::BTreeSet;
 
 use api::adoption::Adopt;
 use compose::Service;
-use model::hosting::ProjectWorld;
-use model::service::{Mount, MountSource, Order, Shared};
+use model::hosting::ProjectSnapshot;
+use model::service::{Mount, MountSource, Order, SharedResources};
 use scheduler::HostView;
 use scheduler::storage::{Proposed, order, review};
 use server_base::clock;
 use store::{ProjectWrite, StoreError};
 
-use super::{Change, DeployError, Outline, Services};
+use super::{Change, DeployError, DeploymentPlan, Services};
 use crate::services::allocate::{random, volume_place};
-use crate::services::views::Wanted;
+use crate::services::views::HostViewQuery;
 
 impl Services {
     /// Adds the volumes and directories of a Compose project to `world`. Returns the writes that record them, and the
     /// plan's destructive lines.
     pub(super) async fn adopt(
         &self,
-        world: &mut ProjectWorld,
+        world: &mut ProjectSnapshot,
         adopt: &Adopt,
         services: &[Service],
     ) -> Result<(Vec<ProjectWrite>, Vec<String>), DeployError> {
         let unknown =
-            || DeployError::Unknown(format!("host {:?} not found; see muster hosts list", adopt.host));
+            || DeployError::NotFound(format!("host {:?} not found; see muster hosts list", adopt.host));
         let host = self.store.host(adopt.host.as_str()).await?.ok_or_else(unknown)?;
-        let wanted =
-            Wanted { project: &world.project.id, among: Some([host.id.clone()].into()), ports: false };
-        let view = self.host_views(&wanted).await?.pop().ok_or_else(unknown)?;
+        let host_query =
+            HostViewQuery { project: &world.project.id, hosts: Some([host.id.clone()].into()), ports: false };
+        let view = self.host_views(&host_query).await?.pop().ok_or_else(unknown)?;
         let request = scheduler::adoption::Request {
             id: hex::encode(random::<8>()?),
             view: &view,
@@ -37,26 +37,26 @@ impl Services {
             directory: adopt.directory.as_deref(),
             services: services.iter().map(|it| (it.name.as_str(), &it.spec)).collect(),
         };
-        let adopted =
-            scheduler::adoption::plan(world, &request).map_err(|why| DeployError::Refused(vec![why]))?;
+        let adopted = scheduler::adoption::plan(world, &request)
+            .map_err(|reason| DeployError::Refused(vec![reason]))?;
         let mut writes = vec![ProjectWrite::Adoption(Some(adopted.adoption.clone()))];
         world.adoption = Some(adopted.adoption);
         for spec in adopted.volumes {
             let place = volume_place(world, host.id.clone(), spec, clock::now())?;
-            writes.push(ProjectWrite::Volume(place.clone()));
+            writes.push(ProjectWrite::PutVolume(place.clone()));
             world.volumes.push(place);
         }
         Ok((writes, adopted.destructive))
     }
 
-    /// Adds what the deployment would do to data.
+    /// Adds the deployment's effects on data to the plan.
     pub(super) async fn review_storage(
         &self,
-        outline: &mut Outline,
-        world: &ProjectWorld,
+        plan: &mut DeploymentPlan,
+        world: &ProjectSnapshot,
         hosts: &[HostView],
     ) -> Result<(), StoreError> {
-        let changed = outline.planned.iter().filter(|it| it.change != Change::Unchanged);
+        let changed = plan.planned.iter().filter(|it| it.change != Change::Unchanged);
         let proposed = changed.map(|it| Proposed {
             service: &it.service,
             release: it.release.as_ref(),
@@ -66,20 +66,20 @@ impl Services {
         let stateful =
             proposed.iter().filter(|it| it.release.is_some_and(|it| it.spec.container.has_volume()));
         let mut neighbours = Vec::new();
-        let has_namesake = |view: &&HostView| {
+        let has_compose_project = |view: &&HostView| {
             view.inventory.iter().any(|it| it.of_project(&world.project.name).next().is_some())
         };
         let relevant =
-            stateful.flat_map(|it| it.hosts.iter().copied()).chain(hosts.iter().filter(has_namesake));
+            stateful.flat_map(|it| it.hosts.iter().copied()).chain(hosts.iter().filter(has_compose_project));
         for host in relevant.map(|view| view.host.id.clone()).collect::<BTreeSet<_>>() {
             neighbours.extend(self.store.projects_on(host).await?);
         }
         let mut findings = review(world, &proposed, hosts, &neighbours);
-        let releases = outline.planned.iter().flat_map(|it| &it.release);
+        let releases = plan.planned.iter().flat_map(|it| &it.release);
         let forced =
             |it: &&model::hosting::Release| order(world, it, releases.clone()) != it.spec.update.order;
         let forced: Vec<_> = releases.clone().filter(forced).map(|it| it.service_id.clone()).collect();
-        for planned in outline.planned.iter_mut().filter(|it| forced.contains(&it.service.id)) {
+        for planned in plan.planned.iter_mut().filter(|it| forced.contains(&it.service.id)) {
             planned.stop_first = true;
             findings.warnings.extend((planned.change == Change::Changed).then(|| {
                 format!(
@@ -88,15 +88,15 @@ impl Services {
                 )
             }));
         }
-        outline.destructive.append(&mut findings.destructive);
-        outline.warnings.append(&mut findings.warnings);
-        outline.refusals.append(&mut findings.refusals);
+        plan.destructive.append(&mut findings.destructive);
+        plan.warnings.append(&mut findings.warnings);
+        plan.refusals.append(&mut findings.refusals);
         Ok(())
     }
 }
 
-/// Turns the relative bind mounts that an adoption took over into host paths. Adopting was the consent to that.
-pub(super) fn use_in_place(world: &ProjectWorld, services: &mut [Service]) {
+/// Turns adopted relative bind mounts into host paths. Adopting the project implies consent to that host access.
+pub(super) fn use_in_place(world: &ProjectSnapshot, services: &mut [Service]) {
     let Some(adoption) = &world.adoption else { return };
     for Service { spec, explicit_order, .. } in services {
         let mut in_place = false;
@@ -115,7 +115,8 @@ pub(super) fn use_in_place(world: &ProjectWorld, services: &mut [Service]) {
         }
         if in_place {
             spec.host_access = true;
-            spec.shared = Shared::of(&spec.container, &world.project.networks, &world.project.volumes);
+            spec.shared =
+                SharedResources::of(&spec.container, &world.project.networks, &world.project.volumes);
             if !*explicit_order {
                 spec.update.order = Order::StopFirst;
             }
@@ -123,8 +124,8 @@ pub(super) fn use_in_place(world: &ProjectWorld, services: &mut [Service]) {
     }
 }
 
-/// What a service takes over from Docker Compose, for the plan.
-pub(super) fn describe(world: &ProjectWorld, service: &Service) -> Vec<String> {
+/// Describes what a service adopts from Docker Compose, for the plan.
+pub(super) fn describe(world: &ProjectSnapshot, service: &Service) -> Vec<String> {
     let Some(adoption) = &world.adoption else { return Vec::new() };
     let line = |mount: &Mount| match &mount.source {
         MountSource::HostPath { path, .. } if adoption.contains(path) => {

@@ -1,16 +1,16 @@
-//! Adds a Collector to a project that sets `x-muster.telemetry`. It is an ordinary global service under our supervisor,
-//! and its configuration travels as the project's secrets.
+//! Adds a Collector to a project that sets `x-muster.telemetry`. It is an ordinary global service under Muster's
+//! supervisor, and its configuration is delivered as project secrets.
 
 use std::collections::BTreeSet;
 
 use api::services::TextFile;
 use api::services::telemetry::SetAppTelemetry;
 use api::uploads::DeployRequest;
-use host_proto::desired::telemetry::{OTLP_HTTP_PORT, PROGRAM};
-use model::service::{ContainerSpec, NetworkSpec, Shared, TelemetryRole};
+use host_proto::desired::telemetry::{BINARY_PATH, OTLP_HTTP_PORT};
+use model::service::{ContainerSpec, NetworkSpec, SharedResources, TelemetryRole};
 use serde_json::{Value, json};
 
-use super::{DeployError, Outline, Planned, Wish};
+use super::{DeployError, DeploymentPlan, ServicePlan, ValidatedDeployment};
 use crate::context::Context;
 
 /// The name of the service, and the prefix of its secrets.
@@ -20,13 +20,17 @@ const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 impl Context {
     /// Adds the Collector to a request that needs one, and points the services at it.
-    pub(crate) async fn add_collector(&self, wish: &mut Wish, is_scoped: bool) -> Result<(), DeployError> {
+    pub(crate) async fn add_collector(
+        &self,
+        validated: &mut ValidatedDeployment,
+        is_scoped: bool,
+    ) -> Result<(), DeployError> {
         let is_source = |it: &compose::Service| it.spec.container.telemetry.is_some();
-        if !wish.compose.services.iter().any(is_source) {
+        if !validated.compose.services.iter().any(is_source) {
             return Ok(());
         }
-        let settings = self.collector_settings(wish, is_scoped).await?;
-        let project = &mut wish.compose;
+        let settings = self.collector_settings(validated, is_scoped).await?;
+        let project = &mut validated.compose;
         let sources = project.services.iter().filter(|it| is_source(it));
         let mut networks: Vec<_> = project.networks.iter().filter(|it| !it.external).cloned().collect();
         networks.retain(|network| sources.clone().any(|it| it.spec.shared.network(&network.name).is_some()));
@@ -40,40 +44,44 @@ impl Context {
                 set_endpoint(&mut service.spec.container);
             } else {
                 let name = &service.name;
-                wish.warnings.push(format!(
+                validated.warnings.push(format!(
                     "{name} is on none of the project's own networks, so it gets no {ENDPOINT}"
                 ));
             }
         }
         if project.services.iter().any(|it| is_source(it) && !it.spec.domains.is_empty()) {
-            wish.warnings.extend(self.unreported_requests().await?);
+            validated.warnings.extend(self.request_export_warnings().await?);
         }
-        let opamp = url::Url::parse(&self.about.opamp_endpoint).ok();
+        let opamp = url::Url::parse(&self.info.opamp_endpoint).ok();
         let opamp_port = opamp.and_then(|it| it.port_or_known_default()).unwrap_or_default();
-        let added = Wish::read(
+        let added = ValidatedDeployment::parse(
             &project.name,
             &request(&settings, &networks, self.collector_files(&settings, &project.name)),
         )?;
         for mut service in added.compose.services {
             service.spec.container.telemetry = Some(TelemetryRole::Collector { opamp_port });
-            service.spec.shared = Shared::of(&service.spec.container, &project.networks, &[]);
+            service.spec.shared = SharedResources::of(&service.spec.container, &project.networks, &[]);
             project.services.push(service);
         }
-        wish.contents.extend(added.contents);
+        validated.contents.extend(added.contents);
         Ok(())
     }
 
-    async fn collector_settings(&self, wish: &Wish, is_scoped: bool) -> Result<SetAppTelemetry, DeployError> {
-        let refuse = |why: &str| DeployError::Refused(vec![format!("x-muster.telemetry: {why}")]);
-        let compose::Project { name, services, networks, secrets, .. } = &wish.compose;
+    async fn collector_settings(
+        &self,
+        validated: &ValidatedDeployment,
+        is_scoped: bool,
+    ) -> Result<SetAppTelemetry, DeployError> {
+        let refuse = |reason: &str| DeployError::Refused(vec![format!("x-muster.telemetry: {reason}")]);
+        let compose::Project { name, services, networks, secrets, .. } = &validated.compose;
         let names = services.iter().map(|it| &it.name).chain(networks.iter().map(|it| &it.name));
         if let Some(taken) = names.chain(secrets.iter().map(|it| &it.name)).find(|it| it.starts_with(NAME)) {
             return Err(refuse(&format!("names that start with {NAME} are reserved; rename {taken}")));
         }
-        if wish.adopt.is_some() {
+        if validated.adopt.is_some() {
             return Err(refuse("adopt the project without it, and then deploy with it"));
         }
-        // Whoever can enter the Collector can read the backend's credentials and the enrolment token.
+        // Anyone who can exec into the Collector can read the backend's credentials and the enrolment token.
         if is_scoped && !self.store.project(name.as_str()).await?.iter().any(crate::telemetry::has_collector)
         {
             return Err(refuse("an operator without a scope must deploy the project with it once"));
@@ -82,8 +90,8 @@ impl Context {
         settings.ok_or_else(|| refuse("no backend is set; run muster telemetry set --endpoint URL"))
     }
 
-    /// Why the ingress would not report all requests.
-    async fn unreported_requests(&self) -> Result<Vec<String>, DeployError> {
+    /// Returns warnings if the ingress would not export all requests.
+    async fn request_export_warnings(&self) -> Result<Vec<String>, DeployError> {
         if !self.services.ingress.snapshot().await?.rows.settings.access_log {
             return Ok(vec![
                 "requests are not exported while the access log is off; see muster ingress set".to_owned(),
@@ -96,10 +104,11 @@ impl Context {
             .collect())
     }
 
-    /// The fleet's configuration is merged over the pipelines, but cannot move the ports that the services send to.
+    /// Generates the Collector's configuration files. Remote configuration is merged over the pipelines, but cannot
+    /// change the ports that the services send to.
     fn collector_files(&self, settings: &SetAppTelemetry, project: &str) -> Vec<(&'static str, String)> {
         let literal = |text: &str| text.replace('$', "$$");
-        let endpoint = literal(&self.about.opamp_endpoint);
+        let endpoint = literal(&self.info.opamp_endpoint);
         let mut supervisor = json!({
             "server": {
                 "endpoint": endpoint.strip_prefix("http").map_or(endpoint.clone(), |rest| format!("ws{rest}")),
@@ -116,7 +125,7 @@ impl Context {
             "allow": { "paths": [], "executables": [] },
             "storage": { "directory": "/.muster-state" },
         });
-        let ca = self.about.authority_pem.clone().map(|pem| ("ca", pem));
+        let ca = self.info.ca_pem.clone().map(|pem| ("ca", pem));
         if ca.is_some() {
             supervisor["server"]["tls"] =
                 json!({ "ca_file": path("ca"), "include_system_ca_certs_pool": true });
@@ -149,7 +158,7 @@ fn path(file: &str) -> String {
     format!("/run/secrets/{NAME}-{file}")
 }
 
-/// The Collector as a project of its own.
+/// Builds a deploy request for the Collector as a standalone project.
 fn request(
     settings: &SetAppTelemetry,
     networks: &[NetworkSpec],
@@ -159,7 +168,7 @@ fn request(
     let secrets = files.iter().map(|(name, _)| (format!("{NAME}-{name}"), json!({ "environment": name })));
     let service = json!({
         "image": settings.image,
-        "entrypoint": [PROGRAM, "supervisor", "--config", path("supervisor")],
+        "entrypoint": [BINARY_PATH, "supervisor", "--config", path("supervisor")],
         "command": [],
         // The supervisor creates its directory, and then switches to `run_as`.
         "user": "0",
@@ -188,10 +197,10 @@ fn set_endpoint(ContainerSpec { env, .. }: &mut ContainerSpec) {
     }
 }
 
-impl Outline {
-    /// The Collector follows the services, whose hosts the scheduler does not see in a plan.
+impl DeploymentPlan {
+    /// Places the Collector on its source services' hosts, which the scheduler cannot see while planning.
     pub(super) fn place_collector(&mut self) {
-        let role = |it: &Planned| it.release.as_ref()?.spec.container.telemetry;
+        let role = |it: &ServicePlan| it.release.as_ref()?.spec.container.telemetry;
         let sources = self.planned.iter().filter(|it| role(it) == Some(TelemetryRole::Source));
         let hosts: BTreeSet<_> = sources.flat_map(|it| it.hosts.clone()).collect();
         let collector =

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use compose::{Priority, Problem, Severity};
-use model::hosting::{ProjectWorld, Release, Service};
+use model::hosting::{ProjectSnapshot, Release, Service};
 use model::service::has_byte_order_mark;
-use scheduler::blocks::known_place;
+use scheduler::blocks::existing_network;
 use scheduler::place::matches_placement;
 use scheduler::{HostView, anonymous};
 
-/// Secret files, given in base64 by path, are mounted byte for byte.
+/// Warns about byte order marks, because secret files are mounted unchanged. `files` maps paths to base64 content.
 pub(super) fn byte_order_marks(files: &BTreeMap<String, String>) -> impl Iterator<Item = Problem> {
     let marked =
         files.iter().filter(|(_, text)| STANDARD.decode(text).is_ok_and(|it| has_byte_order_mark(&it)));
@@ -26,9 +26,9 @@ pub(super) fn byte_order_marks(files: &BTreeMap<String, String>) -> impl Iterato
     })
 }
 
-/// What would differ from the user's expectation on the `chosen` hosts.
-pub(super) fn about_hosts(
-    world: &ProjectWorld,
+/// Warns about behaviour on the `chosen` hosts that the user may not expect.
+pub(super) fn host_warnings(
+    world: &ProjectSnapshot,
     service: &Service,
     release: &Release,
     hosts: &[HostView],
@@ -49,7 +49,7 @@ pub(super) fn about_hosts(
         for network in release.spec.shared.networks.iter().filter(|it| it.external) {
             let name = network.global_name(&world.project.name);
             if !view.blocks.shared.contains_key(&name)
-                && known_place(world, &view.host.id, &network.name).is_none()
+                && existing_network(world, &view.host.id, &network.name).is_none()
             {
                 warnings.push(format!(
                     "external network {name} is created on {host}; only Muster projects can share it"
@@ -65,14 +65,17 @@ pub(super) fn about_hosts(
         if world
             .volumes
             .iter()
-            .any(|it| it.spec.name == volume.name && !it.doomed && name(&it.spec) != name(volume))
+            .any(|it| it.spec.name == volume.name && !it.pending_deletion && name(&it.spec) != name(volume))
         {
             warnings.push(format!("volume {} keeps its Docker volume and data; to switch to another, give it a new key under volumes:", volume.name));
         }
     }
-    for home in world.replicas_of(&service.id).filter_map(|it| anonymous::home(world, service, it.number)) {
-        let left = hosts.iter().filter(|view| view.host.id == *home && !matches_placement(release, view));
-        warnings.extend(left.map(|view| {
+    for volume_host in
+        world.replicas_of(&service.id).filter_map(|it| anonymous::volume_host(world, service, it.number))
+    {
+        let excluded =
+            hosts.iter().filter(|view| view.host.id == *volume_host && !matches_placement(release, view));
+        warnings.extend(excluded.map(|view| {
             format!("its anonymous volumes stay on {}; it starts with empty ones", view.host.name)
         }));
     }

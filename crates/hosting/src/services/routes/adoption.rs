@@ -58,10 +58,10 @@ pub(super) async fn show(
     _: Caller,
     PathPart(name): PathPart,
 ) -> Result<Json<Adoption>, ApiError> {
-    let mut shown = Adoption::default();
+    let mut response = Adoption::default();
     if let Some(adoption) = super::projects::find(&context, &name).await?.adoption {
-        shown.host = context.store.host(adoption.host_id.as_str()).await?.map(|it| it.name);
-        shown.paths = adoption.paths.keys().map(|it| bind::relative_path(it)).collect();
+        response.host = context.store.host(adoption.host_id.as_str()).await?.map(|it| it.name);
+        response.paths = adoption.paths.keys().map(|it| bind::relative_path(it)).collect();
     }
-    Ok(Json(shown))
+    Ok(Json(response))
 }

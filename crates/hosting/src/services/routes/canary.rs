@@ -15,7 +15,7 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::PathPart;
 use store::{Expected, ProjectWrite};
 
-use super::projects::{find, find_deployment, told_deployment};
+use super::projects::{find, find_deployment, load_deployment_json};
 use crate::context::Context;
 
 /// Lists the canary stages of a deployment, with the errors and latency of both releases.
@@ -39,13 +39,20 @@ pub(super) async fn list(
                 .filter(|it| it.index == index)
                 .map(|it| ingress.canary_traffic(&snapshot, &it.id()).0);
             let counted = live.as_ref().unwrap_or(&stage.traffic);
-            let state =
-                if running.is_some() || stage.state.is_over() { stage.state } else { StageState::Cancelled };
+            let state = if running.is_some() || stage.state.is_finished() {
+                stage.state
+            } else {
+                StageState::Cancelled
+            };
             let mut out = CanaryStage::default();
-            (out.service, out.percent, out.state) = (item.service_name.clone(), stage.percent, state.into());
-            (out.started_at, out.approved_by) =
-                (stage.started_at.map(clock::rfc3339), stage.approved_by.clone());
-            (out.old, out.new) = (traffic(&counted.baseline), traffic(&counted.canary));
+            out.service = item.service_name.clone();
+            out.percent = stage.percent;
+            out.state = state.into();
+            out.started_at = stage.started_at.map(clock::rfc3339);
+            out.approved_by = stage.approved_by.clone();
+            out.old = traffic(&counted.baseline);
+            out.new = traffic(&counted.canary);
+
             list.items.push(out);
         }
     }
@@ -54,7 +61,8 @@ pub(super) async fn list(
 
 fn traffic(sample: &Sample) -> ReleaseTraffic {
     let mut out = ReleaseTraffic::default();
-    (out.requests, out.errors) = (sample.requests(), sample.errors);
+    out.requests = sample.requests();
+    out.errors = sample.errors;
     out.p95_ms = (out.requests > 0).then(|| sample.p95_us().div_ceil(1000));
     out
 }
@@ -74,7 +82,7 @@ pub(super) async fn approve(
     let (mut writes, mut approved) = (Vec::new(), Vec::new());
     for item in world.deployment.iter().filter(|it| it.id == deployment.id).flat_map(|it| &it.items) {
         if let Some(canary) =
-            Canary::of(&world, &item.service_id).filter(|it| it.stage().state.takes_approval())
+            Canary::of(&world, &item.service_id).filter(|it| it.stage().state.accepts_approval())
         {
             let mut stages = item.canary.clone();
             stages[canary.index].approved_by = Some(caller.name());
@@ -91,6 +99,6 @@ pub(super) async fn approve(
     let entry = caller.entry("deployment.approve", format!("deployment/{id}")).with(None, Some(after));
     let expected = Expected::OneOf(vec![world.project.version]);
     context.store.write_steps(world.project.id.clone(), expected, writes, vec![entry], clock::now()).await?;
-    context.services.look_at(world.project.id);
-    Ok(Json(told_deployment(&context, &deployment).await?))
+    context.services.enqueue_reconcile(world.project.id);
+    Ok(Json(load_deployment_json(&context, &deployment).await?))
 }

@@ -1,4 +1,4 @@
-//! Secrets of projects and credentials for registries: contents come in and never go out again.
+//! Routes for project secrets and registry credentials. Their contents are write-only.
 
 use api::services::{Registry, RegistryList, Secret as SecretJson, SecretList, SetRegistry, SetSecret};
 use axum::Json;
@@ -79,7 +79,7 @@ pub(super) async fn set(
     let content =
         Content { project: &id, kind: FileKind::Secret, name: &name, bytes: &bytes, author: &author };
     let entry = caller.entry("secret.set", format!("secret/{project}/{name}"));
-    context.services.keep(content, entry).await.map_err(|error| ApiError::internal(&error))?;
+    context.services.store_file(content, entry).await.map_err(|error| ApiError::internal(&error))?;
     context.hub.projects_changed([project]);
     Ok(StatusCode::NO_CONTENT)
 }

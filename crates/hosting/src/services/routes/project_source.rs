@@ -48,12 +48,15 @@ pub(super) async fn variables(
     PathPart(project): PathPart,
 ) -> Result<Json<ProjectVariableList>, ApiError> {
     let project = find(&context, &project).await?.project.name;
-    let shows = caller.require(Role::Operator).is_ok();
+    let can_read_values = caller.require(Role::Operator).is_ok();
     let mut list = ProjectVariableList::default();
     for stored in context.store.project_variables(project).await? {
         let mut item = ProjectVariable::default();
-        (item.name, item.value) = (stored.name, shows.then_some(stored.value));
-        (item.updated_by, item.updated_at) = (stored.updated_by, rfc3339(stored.updated_at));
+        item.name = stored.name;
+        item.value = can_read_values.then_some(stored.value);
+        item.updated_by = stored.updated_by;
+        item.updated_at = rfc3339(stored.updated_at);
+
         list.items.push(item);
     }
     Ok(Json(list))

@@ -1,4 +1,4 @@
-//! /api/v1/projects and /api/v1/deployments: what is deployed, and how that goes.
+//! /api/v1/projects and /api/v1/deployments: deployed projects and deployment progress.
 
 use api::services::{
     DeployedService, Deployment as DeploymentJson, DeploymentList, Plan, Project as ProjectJson, ProjectList,
@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use model::Role;
-use model::hosting::{Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectWorld, Replica};
+use model::hosting::{Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectSnapshot, Replica};
 use model::states::DeployedState;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
@@ -30,9 +30,11 @@ pub(super) async fn list(
 ) -> Result<Json<ProjectList>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let mut items = Vec::new();
-    for project in context.store.projects().await?.into_iter().filter(|it| caller.sees_project(&it.name)) {
+    for project in
+        context.store.projects().await?.into_iter().filter(|it| caller.can_access_project(&it.name))
+    {
         if let Some(world) = context.store.project(project.id.as_str()).await? {
-            items.push(told(&context, &caller, world, &hosts).await?);
+            items.push(project_json(&context, &caller, world, &hosts).await?);
         }
     }
     Ok(Json(ProjectList { items }))
@@ -49,11 +51,11 @@ pub(super) async fn show(
 ) -> Result<Json<ProjectJson>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
     let world = find(&context, &name).await?;
-    Ok(Json(told(&context, &caller, world, &hosts).await?))
+    Ok(Json(project_json(&context, &caller, world, &hosts).await?))
 }
 
-/// Plans a deployment without changing anything. Requires the operator role: a plan says whether a variable or a
-/// secret has a given value.
+/// Plans a deployment without changing anything. Requires the operator role, because a plan reveals whether a variable
+/// or a secret has a given value.
 #[utoipa::path(post, path = "/projects/{project}/plan", operation_id = "plan_deployment", tag = "services",
     request_body = DeployRequest, params(("project" = String, Path, description = "The project's name.")),
     responses((status = OK, description = "The deployment plan.", body = DeployPlan)))]
@@ -66,8 +68,8 @@ pub(super) async fn plan(
     caller.require(Role::Operator)?;
     let name = project_name(&name)?;
     let planned = async {
-        let (wish, builds) = context.read_deployment(&caller, &name, &body).await?;
-        let mut plan = context.services.plan(&name, &wish).await?.told();
+        let (validated, builds) = context.read_deployment(&caller, &name, &body).await?;
+        let mut plan = context.services.plan(&name, &validated).await?.to_api();
         let pending = builds.iter().filter(|it| it.image().is_none());
         let at = plan.destructive.len();
         plan.text.splice(at..at, pending.map(|it| it.plan_line()));
@@ -75,7 +77,7 @@ pub(super) async fn plan(
     };
     match planned.await {
         Ok(plan) => Ok(Json(plan)),
-        // What cannot be worked out any further is a plan that would not begin.
+        // A refusal during planning is returned as a plan that cannot start.
         Err(DeployError::Refused(refusals)) => Ok(Json(DeployPlan::from(Plan {
             project: name,
             services: Vec::new(),
@@ -100,7 +102,7 @@ pub(super) async fn deploy(
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
     let name = project_name(&name)?;
-    let (wish, builds) = context.read_deployment(&caller, &name, &body).await?;
+    let (validated, builds) = context.read_deployment(&caller, &name, &body).await?;
     if let Some(build) = builds.iter().find(|it| it.image().is_none()) {
         let text =
             format!("the image of {} is not built; deploy it with the CLI: muster deploy", build.service);
@@ -108,8 +110,8 @@ pub(super) async fn deploy(
     }
     let action = if body.adopt.is_some() { "project.adopt" } else { "project.deploy" };
     let entry = caller.entry(action, format!("project/{name}"));
-    let (_, deployment) = context.services.deploy(&name, &wish, &caller.name(), &entry).await?;
-    begun(&context, deployment).await
+    let (_, deployment) = context.services.deploy(&name, &validated, &caller.name(), &entry).await?;
+    deployment_response(&context, deployment).await
 }
 
 /// Removes a project and stops its services. Requires the operator role. `volumes=true` also deletes its
@@ -133,13 +135,13 @@ pub(super) async fn remove(
     let world = find(&context, &name).await?;
     let entry = caller.entry("project.remove", format!("project/{name}"));
     if volumes {
-        context.services.doom_volumes(&world, &entry).await?;
+        context.services.mark_volumes_for_deletion(&world, &entry).await?;
     }
-    if let Some(going) = world.deployment.as_ref().filter(|it| removes(it, &world)) {
-        return begun(&context, Some(going.clone())).await;
+    if let Some(removal) = world.deployment.as_ref().filter(|it| removes_all_services(it, &world)) {
+        return deployment_response(&context, Some(removal.clone())).await;
     }
     let deployment = context.services.begin_removal(&name, &caller.name(), &entry).await?;
-    // An adoption stays on record until its containers are restored, and with its directories until data is given up.
+    // An adoption is kept until its containers are restored and, if it has directories, until the data is deleted.
     let adopted =
         world.adoption.as_ref().is_some_and(|it| it.pending.is_some() || !(volumes || it.paths.is_empty()));
     if deployment.is_none() && world.containers().next().is_none() && world.volumes.is_empty() && !adopted {
@@ -148,13 +150,13 @@ pub(super) async fn remove(
         context.hub.projects_changed([name]);
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    begun(&context, deployment).await
+    deployment_response(&context, deployment).await
 }
 
-/// Whether a deployment removes everything already.
-fn removes(deployment: &Deployment, world: &ProjectWorld) -> bool {
+/// Whether a deployment already removes every service.
+fn removes_all_services(deployment: &Deployment, world: &ProjectSnapshot) -> bool {
     deployment.state == DeploymentState::Running
-        && world.services.iter().all(|service| world.wanted(service).release.is_none())
+        && world.services.iter().all(|service| world.desired(service).release.is_none())
 }
 
 /// Lists deployments.
@@ -177,11 +179,11 @@ pub(super) async fn deployments(
     };
     let found =
         context.store.deployments_in(caller.scope(), project, before.unwrap_or(i64::MAX), limit).await?;
-    let full = found.len() >= usize::try_from(limit).unwrap_or(usize::MAX);
-    let next = found.last().filter(|_| full).map(|it| it.id.0.to_string());
+    let is_full_page = found.len() >= usize::try_from(limit).unwrap_or(usize::MAX);
+    let next = found.last().filter(|_| is_full_page).map(|it| it.id.0.to_string());
     let mut items = Vec::new();
     for deployment in found {
-        items.push(service_json::for_caller(&caller, told_deployment(&context, &deployment).await?));
+        items.push(service_json::for_caller(&caller, load_deployment_json(&context, &deployment).await?));
     }
     Ok(Json(DeploymentList { items, next }))
 }
@@ -196,7 +198,7 @@ pub(super) async fn show_deployment(
     PathPart(id): PathPart,
 ) -> Result<Json<DeploymentJson>, ApiError> {
     let deployment = find_deployment(&context, &id).await?;
-    Ok(Json(service_json::for_caller(&caller, told_deployment(&context, &deployment).await?)))
+    Ok(Json(service_json::for_caller(&caller, load_deployment_json(&context, &deployment).await?)))
 }
 
 /// Aborts a running deployment and rolls its services back. Requires the operator role.
@@ -218,17 +220,20 @@ pub(super) async fn abort(
             "deployment {id} is {state}; only a running deployment can be aborted"
         )));
     }
-    context.services.look_at(deployment.project_id);
+    context.services.enqueue_reconcile(deployment.project_id);
     let deployment = find_deployment(&context, &id).await?;
-    Ok(Json(told_deployment(&context, &deployment).await?))
+    Ok(Json(load_deployment_json(&context, &deployment).await?))
 }
 
-/// What a request that began a deployment answers.
-pub(crate) async fn begun(context: &Context, deployment: Option<Deployment>) -> Result<Response, ApiError> {
+/// Builds the response to a request that may have started a deployment.
+pub(crate) async fn deployment_response(
+    context: &Context,
+    deployment: Option<Deployment>,
+) -> Result<Response, ApiError> {
     match deployment {
         Some(deployment) => {
-            let told = told_deployment(context, &deployment).await?;
-            Ok((StatusCode::CREATED, Json(told)).into_response())
+            let body = load_deployment_json(context, &deployment).await?;
+            Ok((StatusCode::CREATED, Json(body)).into_response())
         }
         None => Ok(StatusCode::NO_CONTENT.into_response()),
     }
@@ -243,7 +248,7 @@ pub(crate) fn project_name(name: &str) -> Result<String, ApiError> {
     Err(ApiError::parameter("project", text))
 }
 
-pub(crate) async fn find(context: &Context, name: &str) -> Result<ProjectWorld, ApiError> {
+pub(crate) async fn find(context: &Context, name: &str) -> Result<ProjectSnapshot, ApiError> {
     let found = context.store.project(name).await?;
     found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}")))
 }
@@ -255,14 +260,14 @@ pub(super) async fn find_deployment(context: &Context, id: &str) -> Result<Deplo
     found.ok_or_else(|| ApiError::not_found(format!("there is no deployment {number}")))
 }
 
-async fn told(
+async fn project_json(
     context: &Context,
     caller: &Caller,
-    world: ProjectWorld,
+    world: ProjectSnapshot,
     hosts: &service_json::Hosts,
 ) -> Result<ProjectJson, ApiError> {
     let used = |name: &str| {
-        world.services.iter().filter_map(|it| world.wanted(it).release).any(|release| {
+        world.services.iter().filter_map(|it| world.desired(it).release).any(|release| {
             release.spec.container.mounts.iter().any(|mount| {
                 matches!(&mount.source, model::service::MountSource::Volume { volume, .. } if volume == name)
             })
@@ -288,7 +293,7 @@ async fn told(
     })
 }
 
-pub(super) async fn told_deployment(
+pub(super) async fn load_deployment_json(
     context: &Context,
     deployment: &Deployment,
 ) -> Result<DeploymentJson, ApiError> {
@@ -299,7 +304,7 @@ pub(super) async fn told_deployment(
 async fn deployment_json(
     context: &Context,
     deployment: &Deployment,
-    world: &ProjectWorld,
+    world: &ProjectSnapshot,
 ) -> Result<DeploymentJson, ApiError> {
     let mut services = Vec::new();
     for item in &deployment.items {
@@ -327,16 +332,16 @@ async fn deployment_json(
                 let notes = scheduler::canary::summary(&item.canary).into_iter().chain(warning);
                 (DeployedState::Done, notes.reduce(|one, other| format!("{one}; {other}")))
             }
-            ItemOutcome::Failed(why) => (DeployedState::Failed, Some(why.clone())),
+            ItemOutcome::Failed(error) => (DeployedState::Failed, Some(error.clone())),
         };
         let waits =
-            (!deployment.state.is_over()).then(|| context.services.waits_for(&item.service_id)).flatten();
-        // Why it takes its time, such as a registry that does not answer; it may still come right.
-        let trouble =
+            (!deployment.state.is_finished()).then(|| context.services.waits_for(&item.service_id)).flatten();
+        // Include the cause of the delay, such as an unresponsive registry. It may still resolve.
+        let last_error =
             new.iter().filter(|it| !it.is_ready()).find_map(|it| it.report.as_ref()?.last_error.as_deref());
-        let waits = waits.map(|what| match trouble {
-            Some(trouble) => format!("{what}: {trouble}"),
-            None => what,
+        let waits = waits.map(|description| match last_error {
+            Some(last_error) => format!("{description}: {last_error}"),
+            None => description,
         });
         services.push(DeployedService {
             name: item.service_name.clone(),

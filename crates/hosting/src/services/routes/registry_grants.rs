@@ -22,7 +22,7 @@ pub(super) async fn list(
     _: Caller,
 ) -> Result<Json<RegistryGrantList>, ApiError> {
     let mut list = RegistryGrantList::default();
-    list.items = all(&context).await?;
+    list.items = load_grants(&context).await?;
     Ok(Json(list))
 }
 
@@ -54,8 +54,9 @@ pub(super) async fn change(
     let (hosts, projects) = (hosts.transpose()?, projects.transpose()?);
     let missing =
         || ApiError::not_found(format!("no credential found for {registry}; see muster registries set"));
-    let current =
-        async || all(&context).await?.into_iter().find(|it| it.registry == registry).ok_or_else(missing);
+    let current = async || {
+        load_grants(&context).await?.into_iter().find(|it| it.registry == registry).ok_or_else(missing)
+    };
     let before = current().await?;
     let after = json!({
         "hosts": change.hosts.as_ref().unwrap_or(&before.hosts),
@@ -71,15 +72,16 @@ pub(super) async fn change(
     Ok(Json(current().await?))
 }
 
-/// The grants, with the names of the hosts that still exist.
-async fn all(context: &Context) -> Result<Vec<GrantJson>, ApiError> {
+/// Lists the grants, with the names of the hosts that still exist.
+async fn load_grants(context: &Context) -> Result<Vec<GrantJson>, ApiError> {
     let hosts = context.store.hosts().await?;
     let grants = context.store.registry_grants().await?.grants.into_iter().map(|(registry, grant)| {
         let groups = grant.hosts.iter().filter(|it| it.starts_with('@'));
         let names = hosts.iter().filter(|it| grant.hosts.contains(it.id.as_str())).map(|it| &it.name);
         let mut json = GrantJson::default();
         json.hosts = groups.chain(names).cloned().collect();
-        (json.registry, json.projects) = (registry, grant.projects.into_iter().collect());
+        json.registry = registry;
+        json.projects = grant.projects.into_iter().collect();
         json
     });
     Ok(grants.collect())

@@ -1,4 +1,4 @@
-//! Lines that the replicas of a service print: the last ones, or all that come.
+//! Service logs: the most recent lines, or a live stream.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,11 +19,11 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::{Parameters, PathParts};
 
 use super::service_json;
-use super::services::one;
+use super::services::find_service;
 use crate::context::Context;
-use crate::services::logs::{Followed, Following, Wanted, told};
+use crate::services::logs::{LogSelection, LogSubscription, SubscriptionEvent, line_json};
 
-/// A stream that says nothing for so long says that it is alive.
+/// Interval between keep-alives on a log stream.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Shows a service's recent logs, or streams them as JSON lines with `follow=true`.
@@ -47,31 +47,31 @@ pub(super) async fn show(
     let parameters = parameters.only(&["replica", "limit", "since", "contains", "follow"])?;
     let follow: bool =
         parameters.parse("follow", "true or false", |text| text.parse().ok())?.unwrap_or(false);
-    let wanted = wanted(&context, &project, &name, &parameters).await?;
+    let selection = log_selection(&context, &project, &name, &parameters).await?;
     if follow {
-        return following(context, caller, wanted);
+        return stream_logs(context, caller, selection);
     }
-    let found = context.services.query_logs(&wanted).await?;
+    let output = context.services.query_logs(&selection).await?;
     let hosts = service_json::hosts(&context).await?;
-    let missing = found.silent.iter().map(|id| {
+    let missing = output.unresponsive.iter().map(|id| {
         let name = hosts.get(id).map_or_else(|| id.to_string(), |host| host.name.clone());
         format!("{name} is not connected; its logs are missing")
     });
-    let items = found.lines.iter().map(|line| told(line, &wanted.names)).collect();
+    let items = output.lines.iter().map(|line| line_json(line, &selection.names)).collect();
     Ok(Json(Logs { items, missing: missing.collect() }).into_response())
 }
 
-async fn wanted(
+async fn log_selection(
     context: &Context,
     project: &str,
     name: &str,
     parameters: &Parameters,
-) -> Result<Wanted, ApiError> {
-    let (world, service) = one(context, project, name).await?;
+) -> Result<LogSelection, ApiError> {
+    let (world, service) = find_service(context, project, name).await?;
     let hosts = service_json::hosts(context).await?;
     let number: Option<u32> = parameters.parse("replica", "a number", |text| text.parse().ok())?;
     let since = parameters.parse("since", "an RFC 3339 timestamp", clock::parse)?;
-    let mut wanted = Wanted {
+    let mut selection = LogSelection {
         replicas: BTreeMap::new(),
         names: BTreeMap::new(),
         since_us: since.map(|at| u64::try_from(at.0).unwrap_or(0).saturating_mul(1000)),
@@ -82,37 +82,38 @@ async fn wanted(
     for replica in world.replicas_of(&service.id).filter(|it| number.is_none_or(|number| it.number == number))
     {
         let host = service_json::host_name(&hosts, &replica.host_id);
-        wanted.names.insert(replica.id.to_string(), (format!("{name}-{}", replica.number), host));
-        wanted.replicas.entry(replica.host_id.clone()).or_default().push(replica.id.clone());
+        selection.names.insert(replica.id.to_string(), (format!("{name}-{}", replica.number), host));
+        selection.replicas.entry(replica.host_id.clone()).or_default().push(replica.id.clone());
     }
-    Ok(wanted)
+    Ok(selection)
 }
 
-/// A stream of lines, each a JSON object. It ends with the session that opened it, or when its scope changes.
-fn following(context: Context, caller: Caller, wanted: Wanted) -> Result<Response, ApiError> {
+/// Streams log lines as JSON objects. The stream ends when the caller's session ends or its scope changes.
+fn stream_logs(context: Context, caller: Caller, selection: LogSelection) -> Result<Response, ApiError> {
     let permit = context.streams.open(caller.user_name())?;
     let mut all: Vec<BoxStream<'static, Bytes>> = Vec::new();
-    for (host, replicas) in &wanted.replicas {
+    for (host, replicas) in &selection.replicas {
         let live = context.services.live.clone();
-        let begun = Following::begin(live, host.clone(), replicas.clone(), wanted.limit, &wanted)?;
-        match begun {
-            Some(following) => all.push(lines(following, wanted.names.clone()).boxed()),
+        let started =
+            LogSubscription::start(live, host.clone(), replicas.clone(), selection.limit, &selection)?;
+        match started {
+            Some(subscription) => all.push(lines(subscription, selection.names.clone()).boxed()),
             None => all.push(stream::once(std::future::ready(note("a host is not connected"))).boxed()),
         }
     }
     let lines = stream::select_all(all);
-    // A busy stream must not put off the next look at its credential.
+    // Use a fixed interval, so that a busy stream cannot postpone the credential check.
     let ticks = tokio::time::interval_at(tokio::time::Instant::now() + KEEP_ALIVE, KEEP_ALIVE);
-    let watch = (caller, context.less_access.subscribe(), ticks);
+    let watch = (caller, context.access_changed.subscribe(), ticks);
     let stopping = context.stopping.clone();
     let state = (lines, context, watch, stopping, permit);
     let body = stream::unfold(state, |(mut lines, context, mut watch, mut stopping, permit)| async move {
-        let (caller, less_access, ticks) = &mut watch;
+        let (caller, access_reduced, ticks) = &mut watch;
         let chunk = tokio::select! {
             line = lines.next() => line?,
             () = server_base::tasks::stopped(&mut stopping) => return None,
-            () = async { tokio::select! { _ = ticks.tick() => {}, _ = less_access.changed() => {} } } => {
-                let access = Access::of(&context.store, caller.presented(), clock::now()).await;
+            () = async { tokio::select! { _ = ticks.tick() => {}, _ = access_reduced.changed() => {} } } => {
+                let access = Access::authenticate(&context.store, caller.presented(), clock::now()).await;
                 if !access.is_ok_and(|access| access.is_some_and(|it| it.scope() == caller.scope())) {
                     return None;
                 }
@@ -130,15 +131,15 @@ fn following(context: Context, caller: Caller, wanted: Wanted) -> Result<Respons
 }
 
 fn lines(
-    following: Following,
+    subscription: LogSubscription,
     names: BTreeMap<String, (String, String)>,
 ) -> impl futures_util::Stream<Item = Bytes> {
-    stream::unfold((following, names, false), |(mut following, names, ended)| async move {
+    stream::unfold((subscription, names, false), |(mut subscription, names, ended)| async move {
         if ended {
             return None;
         }
-        match following.next().await {
-            Followed::Lines(lines, dropped) => {
+        match subscription.next().await {
+            SubscriptionEvent::Lines(lines, dropped) => {
                 let mut text = String::new();
                 if dropped > 0 {
                     text.push_str(
@@ -147,12 +148,14 @@ fn lines(
                     text.push('\n');
                 }
                 for line in &lines {
-                    text.push_str(&serde_json::to_string(&told(line, &names)).unwrap_or_default());
+                    text.push_str(&serde_json::to_string(&line_json(line, &names)).unwrap_or_default());
                     text.push('\n');
                 }
-                Some((Bytes::from(text), (following, names, false)))
+                Some((Bytes::from(text), (subscription, names, false)))
             }
-            Followed::Ended => Some((note("a host's log stream ended"), (following, names, true))),
+            SubscriptionEvent::Ended => {
+                Some((note("a host's log stream ended"), (subscription, names, true)))
+            }
         }
     })
 }

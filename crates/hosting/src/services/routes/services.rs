@@ -7,19 +7,19 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use model::Role;
-use model::hosting::{ProjectWorld, Release};
+use model::hosting::{ProjectSnapshot, Release};
 use scheduler::words;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathParts};
 
-use super::projects::{begun, find};
+use super::projects::{deployment_response, find};
 use super::service_json;
 use crate::context::Context;
 
-/// So many releases are shown.
-const RELEASES: u32 = 200;
+/// Maximum number of releases listed.
+const MAX_RELEASES: u32 = 200;
 
 /// Lists services with their replicas.
 #[utoipa::path(get, path = "/services", operation_id = "list_services", tag = "services",
@@ -37,7 +37,7 @@ pub(super) async fn list(
         None => context.store.projects().await?,
     };
     let mut items = Vec::new();
-    for project in projects.into_iter().filter(|it| caller.sees_project(&it.name)) {
+    for project in projects.into_iter().filter(|it| caller.can_access_project(&it.name)) {
         let Some(world) = context.store.project(project.id.as_str()).await? else { continue };
         items.extend(world.services.iter().map(|it| service_json::service(&context, &world, it, &hosts)));
     }
@@ -55,7 +55,7 @@ pub(super) async fn show(
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Json<ServiceJson>, ApiError> {
     let hosts = service_json::hosts(&context).await?;
-    let (world, service) = one(&context, &project, &name).await?;
+    let (world, service) = find_service(&context, &project, &name).await?;
     Ok(Json(service_json::service(&context, &world, &service, &hosts)))
 }
 
@@ -69,9 +69,9 @@ pub(super) async fn releases(
     _: Caller,
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Json<ReleaseList>, ApiError> {
-    let (_, service) = one(&context, &project, &name).await?;
-    let releases = context.store.releases(service.id.clone(), RELEASES).await?;
-    let good = context.store.good_releases(service.id.clone()).await?;
+    let (_, service) = find_service(&context, &project, &name).await?;
+    let releases = context.store.releases(service.id.clone(), MAX_RELEASES).await?;
+    let successful = context.store.good_releases(service.id.clone()).await?;
     let replaced = context.store.replaced_releases(service.id.clone()).await?;
     let before = |release: &Release| {
         let id = replaced.get(&release.id)?;
@@ -81,7 +81,7 @@ pub(super) async fn releases(
         number: release.number,
         image: release.spec.container.image.short(),
         current: service.current.as_ref() == Some(&release.id),
-        served: good.contains(&release.id) && release.spec.scale.count() > 0,
+        served: successful.contains(&release.id) && release.spec.scale.count() > 0,
         replicas: release.spec.scale.count(),
         author: release.author.clone(),
         message: release.message.clone(),
@@ -108,12 +108,12 @@ pub(super) async fn roll_back(
     Body(body): Body<Rollback>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let outline = context.services.plan_rollback(&project, &name, body.to).await?;
-    require_own_hosts(&context, &caller, &outline).await?;
+    let plan = context.services.plan_rollback(&project, &name, body.to).await?;
+    require_own_hosts(&context, &caller, &plan).await?;
     let entry = caller.entry("service.rollback", format!("service/{project}/{name}"));
     let message = if body.message.is_empty() { "roll back".to_owned() } else { body.message };
-    let begun_now = context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?;
-    begun(&context, begun_now).await
+    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
+    deployment_response(&context, deployment).await
 }
 
 /// Scales a service. The next deployment resets the count to that in the Compose files. Requires the
@@ -132,12 +132,12 @@ pub(super) async fn scale(
     Body(body): Body<Scale>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let outline = context.services.plan_scale(&project, &name, body.replicas).await?;
-    require_own_hosts(&context, &caller, &outline).await?;
+    let plan = context.services.plan_scale(&project, &name, body.replicas).await?;
+    require_own_hosts(&context, &caller, &plan).await?;
     let entry = caller.entry("service.scale", format!("service/{project}/{name}"));
     let message = format!("scale {name} to {}", body.replicas);
-    let begun_now = context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?;
-    begun(&context, begun_now).await
+    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
+    deployment_response(&context, deployment).await
 }
 
 /// Replaces the replicas of a service with new ones of the same release. Requires the operator role.
@@ -152,11 +152,15 @@ pub(super) async fn restart(
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let outline = context.services.plan_restart(&project, &name).await?;
-    require_own_hosts(&context, &caller, &outline).await?;
+    let plan = context.services.plan_restart(&project, &name).await?;
+    require_own_hosts(&context, &caller, &plan).await?;
     let entry = caller.entry("service.restart", format!("service/{project}/{name}"));
     let message = format!("restart {name}");
-    begun(&context, context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?).await
+    deployment_response(
+        &context,
+        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
+    )
+    .await
 }
 
 /// Stops a service and keeps its volumes. The next deployment of the project starts it again. Requires the
@@ -173,10 +177,14 @@ pub(super) async fn stop(
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let outline = context.services.plan_stop(&project, &name).await?;
+    let plan = context.services.plan_stop(&project, &name).await?;
     let entry = caller.entry("service.stop", format!("service/{project}/{name}"));
     let message = format!("stop {name}");
-    begun(&context, context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?).await
+    deployment_response(
+        &context,
+        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
+    )
+    .await
 }
 
 /// Starts a stopped service with as many replicas as it last had. Requires the operator role.
@@ -192,11 +200,15 @@ pub(super) async fn start(
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let outline = context.services.plan_start(&project, &name).await?;
-    require_own_hosts(&context, &caller, &outline).await?;
+    let plan = context.services.plan_start(&project, &name).await?;
+    require_own_hosts(&context, &caller, &plan).await?;
     let entry = caller.entry("service.start", format!("service/{project}/{name}"));
     let message = format!("start {name}");
-    begun(&context, context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?).await
+    deployment_response(
+        &context,
+        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
+    )
+    .await
 }
 
 /// Removes a service and keeps its volumes. Requires the operator role.
@@ -211,20 +223,20 @@ pub(super) async fn remove(
     PathParts((project, name)): PathParts<(String, String)>,
 ) -> Result<Response, ApiError> {
     caller.require(Role::Operator)?;
-    let outline = context.services.plan_removal(&project, Some(&name)).await?;
+    let plan = context.services.plan_removal(&project, Some(&name)).await?;
     let entry = caller.entry("service.remove", format!("service/{project}/{name}"));
     let message = format!("remove {name}");
-    let begun_now = context.services.begin_outlined(&outline, &caller.name(), &message, &entry).await?;
-    begun(&context, begun_now).await
+    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
+    deployment_response(&context, deployment).await
 }
 
-/// A release that was deployed without a scope is not limited to the caller's hosts by itself.
+/// Checks that a plan uses only the caller's hosts. A release that was deployed without a scope is not limited to them.
 pub(crate) async fn require_own_hosts(
     context: &Context,
     caller: &Caller,
-    outline: &crate::services::deploy::Outline,
+    plan: &crate::services::deploy::DeploymentPlan,
 ) -> Result<(), ApiError> {
-    let growing = outline.planned.iter().filter(|it| caller.scope().is_some() && it.after() > 0);
+    let growing = plan.planned.iter().filter(|it| caller.scope().is_some() && it.after() > 0);
     let names: Vec<String> = growing.flat_map(|it| it.hosts.clone()).collect();
     for name in names {
         if !context
@@ -241,12 +253,12 @@ pub(crate) async fn require_own_hosts(
     Ok(())
 }
 
-/// A service with all that belongs to its project.
-pub(crate) async fn one(
+/// Loads a service and its project.
+pub(crate) async fn find_service(
     context: &Context,
     project: &str,
     name: &str,
-) -> Result<(ProjectWorld, model::hosting::Service), ApiError> {
+) -> Result<(ProjectSnapshot, model::hosting::Service), ApiError> {
     let world = find(context, project).await?;
     let service = world.service(name).cloned();
     let service =

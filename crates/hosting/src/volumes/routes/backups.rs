@@ -16,7 +16,7 @@ use super::{backup_view, find, find_for, restore_view};
 use crate::Context;
 use crate::context::scope::{may_place, require_confined};
 use crate::volumes::records::{BackupRecord, RestoreRecord, ScheduleRecord};
-use crate::volumes::{self, backup, changed, schedule};
+use crate::volumes::{self, backup, notify_changed, schedule};
 
 fn of_project(query: &Parameters) -> Filter {
     Filter::Project(query.get("project").map(str::to_owned))
@@ -35,7 +35,7 @@ pub(super) async fn list(
     let query = query.only(&["project", "volume"])?;
     let mut backups: Vec<BackupRecord> = context.store.records(of_project(&query)).await?;
     backups.retain(|it| {
-        caller.sees_project(&it.project) && query.get("volume").is_none_or(|name| it.volume == name)
+        caller.can_access_project(&it.project) && query.get("volume").is_none_or(|name| it.volume == name)
     });
     Ok(Json(BackupList { items: backups.iter().map(|it| backup_view(&caller, it)).collect() }))
 }
@@ -114,7 +114,7 @@ pub(super) async fn delete_schedule(
     if !context.store.delete_record::<ScheduleRecord>(&id, Some(entry)).await? {
         return Err(ApiError::not_found(format!("volume {id:?} has no backup schedule")));
     }
-    changed(&context, project);
+    notify_changed(&context, project);
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -129,7 +129,7 @@ pub(super) async fn restores(
 ) -> Result<Json<RestoreList>, ApiError> {
     let mut restores: Vec<RestoreRecord> =
         context.store.records(of_project(&query.only(&["project"])?)).await?;
-    restores.retain(|it| caller.sees_project(&it.project));
+    restores.retain(|it| caller.can_access_project(&it.project));
     Ok(Json(RestoreList { items: restores.iter().map(|it| restore_view(&caller, it)).collect() }))
 }
 

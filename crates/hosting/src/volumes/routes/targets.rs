@@ -15,7 +15,7 @@ use store::hosting::backups::{Filter, Record};
 use super::find;
 use crate::Context;
 use crate::volumes::records::{BackupRecord, BackupState, ScheduleRecord};
-use crate::volumes::target::{TargetRecord, is_plain};
+use crate::volumes::target::{TargetRecord, is_safe_name};
 use crate::volumes::{self, backup, identity, invalid};
 
 /// Lists backup targets.
@@ -28,13 +28,13 @@ pub(super) async fn list(
     let location = backup::target_location(&context, SERVER_TARGET).await?;
     let server = BackupTarget { name: SERVER_TARGET.to_owned(), location, ..BackupTarget::default() };
     let others: Vec<TargetRecord> = context.store.records(Filter::Project(None)).await?;
-    // A scope needs only the names, to choose a target.
-    let shown = |target: BackupTarget| match caller.scope() {
+    // A scoped caller only needs the names, to choose a target.
+    let redact = |target: BackupTarget| match caller.scope() {
         Some(_) => BackupTarget { name: target.name, ..BackupTarget::default() },
         None => target,
     };
     Ok(Json(BackupTargetList {
-        items: [server].into_iter().chain(others.iter().rev().map(TargetRecord::view)).map(shown).collect(),
+        items: [server].into_iter().chain(others.iter().rev().map(TargetRecord::view)).map(redact).collect(),
     }))
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn set(
     Body(set): Body<SetBackupTarget>,
 ) -> Result<Json<BackupTarget>, ApiError> {
     caller.require(Role::Admin)?;
-    if name == SERVER_TARGET || !is_plain(&name) {
+    if name == SERVER_TARGET || !is_safe_name(&name) {
         return Err(ApiError::parameter(
             "name",
             "a target's name has letters, digits, - _ and ., and is not \"server\"",

@@ -8,49 +8,49 @@ use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Txt, name_server};
+use super::{TxtRecord, name_server};
 use crate::BoxError;
 
-const LIMIT: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_secs(2);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(12);
-/// Public name servers are often anycast, and the CA reaches other instances.
-const SETTLE: Duration = Duration::from_secs(10);
+/// Extra delay after propagation: public name servers are often anycast, and the CA reaches other instances.
+const SETTLE_DELAY: Duration = Duration::from_secs(10);
 const MAX_SERVERS: usize = 16;
 
 /// A server that does not answer is left out. If none does, as behind a firewall, the CA is asked after the full wait.
-pub(super) async fn wait(txt: Txt<'_>, given: &[String]) -> Result<(), String> {
-    let mut servers = given.to_vec();
+pub(super) async fn wait(txt: TxtRecord<'_>, configured: &[String]) -> Result<(), String> {
+    let mut servers = configured.to_vec();
     if servers.is_empty() {
         let found = outbound::dns::name_servers(txt.zone).await;
         servers = found.inspect_err(|error| tracing::warn!("{error}")).unwrap_or_default();
     }
     servers.truncate(MAX_SERVERS);
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
-        let answers = join_all(servers.iter().map(|it| has(it, txt))).await;
+        let answers = join_all(servers.iter().map(|it| has_record(it, txt))).await;
         let lacking = servers.iter().zip(&answers).find(|(_, answer)| **answer == Some(false));
         match lacking {
             None if answers.contains(&Some(true)) => break,
-            _ if Instant::now() < deadline => sleep(PAUSE).await,
+            _ if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
             None => return Ok(()),
             Some((server, _)) => {
                 return Err(format!(
                     "the name server {server} does not have the record {} after {} s; check the zone, or set --dns-name-server",
                     txt.name,
-                    LIMIT.as_secs()
+                    PROPAGATION_TIMEOUT.as_secs()
                 ));
             }
         }
     }
-    if given.is_empty() {
-        sleep(SETTLE).await;
+    if configured.is_empty() {
+        sleep(SETTLE_DELAY).await;
     }
     Ok(())
 }
 
-/// `None` without an answer.
-async fn has(server: &str, txt: Txt<'_>) -> Option<bool> {
+/// Whether the server has the record. `None` if it does not respond.
+async fn has_record(server: &str, txt: TxtRecord<'_>) -> Option<bool> {
     let mut query = Message::query();
     query.metadata.recursion_desired = true;
     query.add_query(Query::query(Name::from_ascii(format!("{}.", txt.name)).ok()?, RecordType::TXT));

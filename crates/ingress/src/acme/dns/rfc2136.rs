@@ -10,12 +10,12 @@ use hickory_proto::rr::rdata::tsig::{TSIG, TsigAlgorithm, TsigError};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable as _, BinDecoder, BinEncoder};
 
-use super::{Change, TTL, Txt, propagation};
+use super::{Change, TTL, TxtRecord, propagation};
 use crate::BoxError;
 
-/// Seconds by which the clocks may differ.
+/// Allowed clock skew in seconds.
 const FUDGE: u16 = 300;
-/// Where a header has the number of additional records.
+/// Position of ARCOUNT in the message header.
 const ADDITIONAL_COUNT: std::ops::Range<usize> = 10..12;
 
 /// A TSIG key.
@@ -27,10 +27,10 @@ pub struct Key {
 }
 
 impl Key {
-    /// Reads `[ALGORITHM:]NAME` and a secret in base64.
+    /// Parses `[ALGORITHM:]NAME` and a base64 secret.
     ///
     /// # Errors
-    /// Which part is invalid.
+    /// Returns a message that names the invalid part.
     pub fn new(name: &str, secret: &str) -> Result<Self, &'static str> {
         let (algorithm, name) = name.split_once(':').unwrap_or(("hmac-sha256", name));
         let (algorithm, hash) = match algorithm {
@@ -66,7 +66,7 @@ impl Key {
     /// Accepts only a successful response that is signed for the request with this MAC.
     ///
     /// # Errors
-    /// The server's objection, or what is wrong with the response.
+    /// Fails if the server rejected the update or the response is invalid.
     pub fn check_response(&self, response: &[u8], request_mac: &[u8]) -> Result<(), BoxError> {
         let mut decoder = BinDecoder::new(response);
         let Header { metadata, counts } = Header::read(&mut decoder)?;
@@ -79,9 +79,10 @@ impl Key {
             Some((start, RData::TSIG(tsig))) if counts.additionals > 0 => Some((start, tsig)),
             _ => None,
         };
-        if let Some(why) = objection(metadata.response_code, signature.as_ref().and_then(|(_, it)| it.error))
+        if let Some(reason) =
+            rejection_message(metadata.response_code, signature.as_ref().and_then(|(_, it)| it.error))
         {
-            return Err(why.into());
+            return Err(reason.into());
         }
         let (start, tsig) = signature.ok_or("the name server's response is not signed")?;
         let mut message = response[..start].to_vec();
@@ -93,8 +94,8 @@ impl Key {
     }
 }
 
-fn objection(code: ResponseCode, tsig: Option<TsigError>) -> Option<String> {
-    let why = match (code, tsig) {
+fn rejection_message(code: ResponseCode, tsig: Option<TsigError>) -> Option<String> {
+    let reason = match (code, tsig) {
         (ResponseCode::NoError, None) => return None,
         (_, Some(TsigError::BadSig)) => "the TSIG secret is wrong".to_owned(),
         (_, Some(TsigError::BadKey)) => {
@@ -105,19 +106,25 @@ fn objection(code: ResponseCode, tsig: Option<TsigError>) -> Option<String> {
         }
         _ => format!("{code}; check that it is the zone's primary and lets the key update TXT records"),
     };
-    Some(format!("the name server refused the update: {why}"))
+    Some(format!("the name server refused the update: {reason}"))
 }
 
 fn absolute(name: &str) -> Result<Name, BoxError> {
     Ok(Name::from_ascii(format!("{}.", name.trim_end_matches('.')))?)
 }
 
-pub(super) async fn update(server: &str, key: &Key, change: Change, txt: Txt<'_>) -> Result<(), BoxError> {
+pub(super) async fn update(
+    server: &str,
+    key: &Key,
+    change: Change,
+    txt: TxtRecord<'_>,
+) -> Result<(), BoxError> {
     let mut record =
         Record::from_rdata(absolute(txt.name)?, TTL, RData::TXT(TXT::new(vec![txt.value.to_owned()])));
     if change == Change::Remove {
         // Section 2.5.4: deletes this value only.
-        (record.dns_class, record.ttl) = (DNSClass::NONE, 0);
+        record.dns_class = DNSClass::NONE;
+        record.ttl = 0;
     }
     let mut message = Message::query();
     message.metadata.op_code = OpCode::Update;

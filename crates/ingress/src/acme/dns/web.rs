@@ -9,7 +9,7 @@ use http::{Method, Request, Response, Uri};
 use instant_acme::BodyWrapper;
 use serde_json::{Value, json};
 
-use super::{Change, TTL, Txt};
+use super::{Change, TTL, TxtRecord};
 use crate::BoxError;
 use crate::acme::transport::{Transport, exchange};
 
@@ -20,7 +20,7 @@ pub(super) async fn hook(
     user: &str,
     secret: &Secret,
     change: Change,
-    txt: Txt<'_>,
+    txt: TxtRecord<'_>,
 ) -> Result<(), BoxError> {
     let authorization = match user {
         "" => format!("Bearer {}", secret.expose()),
@@ -29,7 +29,7 @@ pub(super) async fn hook(
     let url = format!("{url}/{}", if change == Change::Add { "present" } else { "cleanup" });
     let body = json!({"fqdn": format!("{}.", txt.name), "value": txt.value});
     let status = send(Method::POST, &url, &authorization, Some(body)).await?.status();
-    // Viewers see this error, so it has nothing of the response's body.
+    // Viewers can see this error, so it omits the response body.
     status.is_success().then_some(()).ok_or_else(|| format!("the hook answered {status}").into())
 }
 
@@ -37,31 +37,31 @@ pub(super) async fn cloudflare(
     url: &str,
     token: &Secret,
     change: Change,
-    txt: Txt<'_>,
+    txt: TxtRecord<'_>,
 ) -> Result<(), BoxError> {
-    let (url, Txt { zone, name, value }) = (if url.is_empty() { CLOUDFLARE } else { url }, txt);
+    let (url, TxtRecord { zone, name, value }) = (if url.is_empty() { CLOUDFLARE } else { url }, txt);
     let zones = call(Method::GET, &format!("{url}/zones?name={zone}"), token, None).await?;
     let found = ids(&zones, |it| it["name"] == zone).pop();
     let id = found.ok_or_else(|| format!("the Cloudflare token has no access to the zone {zone}"))?;
     let records = format!("{url}/zones/{id}/dns_records");
     let query = format!("{records}?type=TXT&name.exact={name}&content.contains={value}");
-    let ours = ids(&call(Method::GET, &query, token, None).await?, |it| {
+    let record_ids = ids(&call(Method::GET, &query, token, None).await?, |it| {
         it["type"] == "TXT"
             && it["name"] == name
             && it["content"].as_str().map(|it| it.trim_matches('"')) == Some(value)
     });
-    if change == Change::Add && ours.is_empty() {
+    if change == Change::Add && record_ids.is_empty() {
         let body = json!({"type": "TXT", "name": name, "content": format!("\"{value}\""), "ttl": TTL});
         call(Method::POST, &records, token, Some(body)).await?;
     }
-    for id in ours.iter().filter(|_| change == Change::Remove) {
+    for id in record_ids.iter().filter(|_| change == Change::Remove) {
         call(Method::DELETE, &format!("{records}/{id}"), token, None).await?;
     }
     Ok(())
 }
 
-fn ids(list: &Value, wanted: impl Fn(&Value) -> bool) -> Vec<String> {
-    let items = list.as_array().into_iter().flatten().filter(|it| wanted(it));
+fn ids(list: &Value, predicate: impl Fn(&Value) -> bool) -> Vec<String> {
+    let items = list.as_array().into_iter().flatten().filter(|it| predicate(it));
     items.filter_map(|it| it["id"].as_str().map(str::to_owned)).collect()
 }
 

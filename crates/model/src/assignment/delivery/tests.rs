@@ -27,14 +27,14 @@ fn samples(counts: impl IntoIterator<Item = Counts>) -> Vec<Sample> {
 fn verdict_at(before: [Counts; 5], after: &[Counts], other: Counts, delay: u64) -> Verdict {
     let all = samples(before.into_iter().chain(after.iter().copied()));
     let now = all.last().unwrap().to.after(Duration::from_secs(delay));
-    let mut others = Others::default();
+    let mut others = ControlGroup::default();
     others.add(&Sample { from: now.before(Duration::from_secs(10)), to: now, ..samples([other])[0] }, now);
-    Baseline::of(&all[..5], UPDATED).unwrap().judge(&all, update(0), &others, now)
+    Baseline::of(&all[..5], UPDATED).unwrap().evaluate(&all, update(0), &others, now)
 }
 
 fn update(hold: u64) -> Update {
     let (confirm, hold) = (Duration::from_secs(30), Duration::from_secs(hold));
-    Update { released: UPDATED, applied: UPDATED, doubted: UPDATED, confirm, hold }
+    Update { released: UPDATED, applied: UPDATED, pending_since: UPDATED, confirm, hold }
 }
 
 /// The verdict after each report. `shape` gets every sample with its number; the first after the update is 0.
@@ -42,8 +42,9 @@ fn verdicts(reports: usize, hold: u64, shape: impl Fn(&mut Sample, i64)) -> Vec<
     let mut all = samples(vec![FINE; 5 + reports]);
     all.iter_mut().zip(-5..).for_each(|(sample, number)| shape(sample, number));
     let baseline = Baseline::of(&all[..5], UPDATED).unwrap();
-    let judge = |last: usize| baseline.judge(&all[..=last], update(hold), &Others::default(), all[last].to);
-    (5..all.len()).map(judge).collect()
+    let evaluate =
+        |last: usize| baseline.evaluate(&all[..=last], update(hold), &ControlGroup::default(), all[last].to);
+    (5..all.len()).map(evaluate).collect()
 }
 
 fn verdict(before: Counts, after: &[Counts]) -> Verdict {
@@ -51,7 +52,7 @@ fn verdict(before: Counts, after: &[Counts]) -> Verdict {
 }
 
 #[test]
-fn each_way_to_stop_delivering_fails_once_it_has_lasted() {
+fn each_symptom_fails_once_confirmed() {
     for (after, symptom, scope) in [
         (DEAD_ENDPOINT, Symptom::Stalled, EXPORTER),
         ((100, 100, 0, true), Symptom::Stalled, EXPORTER),
@@ -79,7 +80,7 @@ fn filtering_and_less_traffic_are_not_failures() {
 }
 
 #[test]
-fn what_was_broken_before_does_not_count() {
+fn preexisting_failures_are_ignored() {
     for broken in [DEAD_ENDPOINT, (100, 50, 50, false), (100, 0, 0, false)] {
         assert_eq!(verdict(broken, &[broken; 6]), Verdict::Delivering, "{broken:?}");
     }
@@ -97,7 +98,7 @@ fn sporadic_traffic_is_waited_for_and_gaps_do_not_hide_a_failure() {
 }
 
 #[test]
-fn an_outage_that_the_others_share_holds_the_rollout_and_shared_quiet_does_not() {
+fn shared_outage_holds_the_rollout_and_shared_idleness_does_not() {
     assert_eq!(verdict_at([FINE; 5], &[DEAD_ENDPOINT; 20], (100, 0, 100, false), 0), Verdict::Pending);
     assert_eq!(verdict_at([FINE; 5], &[QUIET; 20], QUIET, 0), Verdict::Delivering);
     assert_eq!(
@@ -116,11 +117,11 @@ fn reports_from_before_the_update_prove_nothing_and_silence_fails() {
 
 #[test]
 fn a_signal_that_is_dropped_fails_while_the_others_flow() {
-    let seen = verdicts(3, 0, |sample, number| {
+    let results = verdicts(3, 0, |sample, number| {
         sample.signals[0] = Flow { accepted: 23, sent: 23, lost: 0 };
         sample.signals[2] = Flow { accepted: 77, sent: if number < 0 { 77 } else { 0 }, lost: 0 };
     });
-    assert_eq!(seen, [Verdict::Pending, Verdict::Pending, Verdict::Failing(Symptom::Undelivered, LOGS)]);
+    assert_eq!(results, [Verdict::Pending, Verdict::Pending, Verdict::Failing(Symptom::Undelivered, LOGS)]);
 }
 
 #[test]
@@ -132,15 +133,15 @@ fn an_exporter_fails_beside_one_that_works_and_one_that_was_broken() {
         (Exporters { starved: 16 | 1, ..before }, Symptom::Starved),
     ] {
         let after = Exporters { sending: 2, ..after };
-        let seen =
+        let results =
             verdicts(3, 0, |sample, number| sample.exporters = if number < 0 { before } else { after });
-        assert_eq!(seen[2], Verdict::Failing(symptom, EXPORTER));
+        assert_eq!(results[2], Verdict::Failing(symptom, EXPORTER));
     }
     assert_eq!(verdicts(6, 0, |sample, _| sample.exporters = before), [Verdict::Delivering; 6]);
 }
 
 #[test]
-fn every_exporter_is_judged_whatever_its_bit() {
+fn exporters_are_evaluated_at_any_bit_position() {
     assert_eq!(bits(1 << 63 | 4).collect::<Vec<_>>(), [4, 1 << 63]);
     let (sending, bit) = (u64::MAX, 1 << 40);
     let others = Exporters { sending: !bit, ..Exporters::default() };
@@ -150,22 +151,22 @@ fn every_exporter_is_judged_whatever_its_bit() {
         (Exporters { starved: bit, ..others }, Symptom::Starved),
     ] {
         let before = Exporters { sending, ..Exporters::default() };
-        let seen =
+        let results =
             verdicts(3, 0, |sample, number| sample.exporters = if number < 0 { before } else { after });
-        assert_eq!(seen[2], Verdict::Failing(symptom, Scope::Exporter(bit)));
+        assert_eq!(results[2], Verdict::Failing(symptom, Scope::Exporter(bit)));
     }
 }
 
 #[test]
-fn an_exporter_that_was_not_always_fed_may_go_without_data() {
-    let seen = verdicts(6, 0, |sample, number| {
+fn intermittently_fed_exporter_may_be_starved() {
+    let results = verdicts(6, 0, |sample, number| {
         sample.exporters = Exporters {
             sending: (number == -2).into(),
             starved: (number != -2).into(),
             ..Exporters::default()
         };
     });
-    assert_eq!(seen, [Verdict::Delivering; 6]);
+    assert_eq!(results, [Verdict::Delivering; 6]);
 }
 
 #[test]
@@ -180,9 +181,9 @@ fn a_symptom_is_shared_in_the_scope_in_which_the_others_have_it() {
     let mut sample = samples([(100, 0, 0, false)])[0];
     sample.exporters.starved = 1;
     let shares = |sample: &Sample, scope, symptom| {
-        let mut others = Others::default();
+        let mut others = ControlGroup::default();
         others.add(sample, sample.to);
-        others.share(scope, symptom)
+        others.shares(scope, symptom)
     };
     assert!(shares(&sample, Scope::Agent, Symptom::Undelivered));
     assert!(shares(&sample, EXPORTER, Symptom::Starved));
@@ -209,13 +210,14 @@ fn long_batches_are_waited_for_and_do_not_hide_a_dead_endpoint() {
 }
 
 #[test]
-fn a_stored_baseline_with_only_a_total_still_judges() {
+fn legacy_baseline_with_only_a_total_is_supported() {
     let stored = r#"{"sent_per_million":1000000,"lost_permille":0,"interval_seconds":10,"idle":false,"steady":true,"stalled":true}"#;
     let baseline: Baseline = serde_json::from_str(stored).unwrap();
-    let judge =
-        |counts| baseline.judge(&samples([counts; 8]), update(0), &Others::default(), UnixMillis(80_000));
-    assert_eq!(judge((100, 100, 0, true)), Verdict::Delivering);
-    assert_eq!(judge(DEAD_ENDPOINT), Verdict::Failing(Symptom::Undelivered, Scope::Agent));
+    let evaluate = |counts| {
+        baseline.evaluate(&samples([counts; 8]), update(0), &ControlGroup::default(), UnixMillis(80_000))
+    };
+    assert_eq!(evaluate((100, 100, 0, true)), Verdict::Delivering);
+    assert_eq!(evaluate(DEAD_ENDPOINT), Verdict::Failing(Symptom::Undelivered, Scope::Agent));
     let new = Baseline::with_components(Baseline::of(&samples([FINE; 5]), UPDATED), u64::MAX);
     assert_eq!(serde_json::from_str(&serde_json::to_string(&new).unwrap()).ok(), new);
 }
@@ -229,7 +231,7 @@ proptest! {
     }
 
     #[test]
-    fn extreme_counts_are_judged(before in any::<[Counts; 5]>(), after in prop::collection::vec(any::<Counts>(), 0..2)) {
+    fn extreme_counts_do_not_fail_on_one_sample(before in any::<[Counts; 5]>(), after in prop::collection::vec(any::<Counts>(), 0..2)) {
         prop_assert!(!matches!(verdict_at(before, &after, FINE, 0), Verdict::Failing(..)), "one sample is never enough");
     }
 }

@@ -1,12 +1,12 @@
-//! Rollouts over a fleet whose agents are replaced all the time, on a virtual clock.
+//! Rollouts under constant agent churn, on a virtual clock.
 
 use super::super::strategy::Record;
 use super::super::tests::assignment;
-use super::super::{Assignment, Grant, RevisionId, Standing, Strategy};
+use super::super::{ApplyStatus, Assignment, Grant, RevisionId, Strategy};
 use super::tests::uid;
 use super::*;
 
-/// Seconds per turn.
+/// Seconds per tick.
 const TICK: i64 = 5;
 
 /// What a revision does to an agent 10 s after its release.
@@ -15,10 +15,10 @@ enum Effect {
     Nothing,
     Unhealthy,
     Crashes,
-    SaysGoodbye,
+    ShutsDown,
 }
 
-/// How the rollout ended, and the size of each stage.
+/// Returns the final step and the size of each stage.
 fn roll_out(
     agents: u64,
     per_minute: u64,
@@ -27,40 +27,40 @@ fn roll_out(
     mut seed: u64,
 ) -> (Step, Vec<u64>) {
     let batch_size = batch_size(agents, 10);
-    let mut one = Assignment { batch_size, rollout_strategy: strategy, ..assignment(1) };
-    let mut rollout = Rollout::new(batch_size, Some(ANSWER_WITHIN));
+    let mut config = Assignment { batch_size, rollout_strategy: strategy, ..assignment(1) };
+    let mut rollout = Rollout::new(batch_size, Some(APPLY_TIMEOUT));
     // Each pod's number, and when it was released.
     let mut pods: Vec<(u64, Option<i64>)> = (0..agents).map(|number| (number, None)).collect();
     let (mut replaced, mut others, mut stages) = (0, 0, Vec::new());
     for second in (TICK..6 * 3600).step_by(TICK as usize) {
         let now = UnixMillis(second * 1000);
-        rollout.configure(&one);
+        rollout.configure(&config);
         while replaced < per_minute * second as u64 / 60 {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             let new = (agents + replaced, None);
             let (old, released) = std::mem::replace(&mut pods[((seed >> 33) % agents) as usize], new);
-            rollout.look(uid(old), false, None, now);
+            rollout.update_presence(uid(old), false, None, now);
             rollout.set_departed(uid(old), true);
             (replaced, others) = (replaced + 1, others + u64::from(released.is_none()));
         }
         rollout.set_others_departed(others);
         for (uid, age) in pods.iter().filter_map(|(number, at)| Some((uid(*number), second - (*at)?))) {
             let is = |wanted| effect == wanted && age >= 10;
-            rollout.hear(uid, Standing::Applied, Some(!is(Effect::Unhealthy)));
-            rollout.look(uid, !is(Effect::Crashes) && !is(Effect::SaysGoodbye), None, now);
-            rollout.set_departed(uid, is(Effect::SaysGoodbye));
+            rollout.update_status(uid, ApplyStatus::Applied, Some(!is(Effect::Unhealthy)));
+            rollout.update_presence(uid, !is(Effect::Crashes) && !is(Effect::ShutsDown), None, now);
+            rollout.set_departed(uid, is(Effect::ShutsDown));
         }
         rollout.evaluate(now);
         let candidates = pods.iter().filter(|(_, released)| released.is_none()).count() as u64;
         match rollout.step(now, candidates) {
             Step::Wait(_) => {}
             Step::Release(size) => {
-                one.rollout_strategy.record =
+                config.rollout_strategy.record =
                     Some(Record { fleet: rollout.fleet(candidates), ..Record::default() });
-                one.batches += 1;
+                config.batches += 1;
                 stages.push(size);
                 for (number, released) in pods.iter_mut().filter(|pod| pod.1.is_none()).take(size as usize) {
-                    rollout.release(uid(*number), &Grant::new(RevisionId(2), one.batches, true, now));
+                    rollout.release(uid(*number), &Grant::new(RevisionId(2), config.batches, true, now));
                     *released = Some(second);
                 }
                 if size == candidates {
@@ -86,7 +86,7 @@ fn good_revisions_finish_and_bad_ones_stop(agents: u64, rounds: u64) {
         let (effect, kind) = [
             (Effect::Unhealthy, FaultKind::HealthLost),
             (Effect::Crashes, FaultKind::Disconnected),
-            (Effect::SaysGoodbye, FaultKind::Left),
+            (Effect::ShutsDown, FaultKind::Left),
         ][seed as usize % 3];
         let (end, stages) = run(effect);
         assert!(matches!(&end, Step::Stop(fault) if fault.kind == kind), "seed {seed}: {end:?}");
@@ -115,9 +115,9 @@ fn a_rollout_ends_although_most_agents_are_replaced_within_a_soak() {
 }
 
 #[test]
-fn a_revision_that_no_agent_has_outlasted_goes_to_one_more_at_a_time() {
+fn releases_one_agent_at_a_time_while_none_survives_the_soak() {
     for (agents, expected) in [(100, &[1, 1, 1][..]), (2, &[1, 1])] {
-        let (end, stages) = roll_out(agents, 0, staged(), Effect::SaysGoodbye, 0);
+        let (end, stages) = roll_out(agents, 0, staged(), Effect::ShutsDown, 0);
         assert!(matches!(&end, Step::Stop(fault) if fault.kind == FaultKind::Left), "{end:?}");
         assert_eq!(stages, expected);
     }

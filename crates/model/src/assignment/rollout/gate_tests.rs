@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::{ProptestConfig, prop, prop_assert, prop_assert_eq, proptest};
 
-use super::super::delivery::{Baseline, Flow, Others, Sample};
+use super::super::delivery::{Baseline, ControlGroup, Flow, Sample};
 use super::super::strategy::{Approval, Budget};
 use super::super::tests::assignment;
-use super::super::{ApprovalState, Assignment, Grant, RevisionId, Standing, Strategy};
+use super::super::{ApplyStatus, ApprovalState, Assignment, Grant, RevisionId, Strategy};
 use super::tests::uid;
 use super::*;
 
-/// What the revision does to an agent.
+/// How the revision breaks an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Harm {
+enum FailureMode {
     Fails,
     Unhealthy,
     /// Unhealthy for one second.
@@ -27,18 +27,18 @@ enum Harm {
 #[derive(Debug, Clone, Copy)]
 struct Agent {
     was_healthy: bool,
-    /// And how many seconds after its release.
-    harm: Option<(Harm, i64)>,
+    /// The failure, and its delay in seconds after the release.
+    failure: Option<(FailureMode, i64)>,
 }
 
-const SOUND: Agent = Agent { was_healthy: true, harm: None };
+const HEALTHY: Agent = Agent { was_healthy: true, failure: None };
 
-const fn harmed(harm: Harm, after: i64) -> Agent {
-    Agent { was_healthy: true, harm: Some((harm, after)) }
+const fn failing(failure: FailureMode, after: i64) -> Agent {
+    Agent { was_healthy: true, failure: Some((failure, after)) }
 }
 
 /// The rollout task and what it stores.
-struct World {
+struct Simulation {
     agents: Vec<Agent>,
     assignment: Assignment,
     grants: BTreeMap<u64, Grant>,
@@ -63,12 +63,12 @@ fn samples(second: i64, stopped_at: Option<i64>) -> Vec<Sample> {
     (second - 63..=second).map(sample).collect()
 }
 
-impl World {
+impl Simulation {
     fn new(agents: Vec<Agent>, percent: u8, strategy: Strategy) -> Self {
         let batch_size = batch_size(agents.len() as u64, percent);
         let assignment =
             Assignment { batch_size, rollout_percent: percent, rollout_strategy: strategy, ..assignment(1) };
-        let rollout = Rollout::new(batch_size, Some(ANSWER_WITHIN));
+        let rollout = Rollout::new(batch_size, Some(APPLY_TIMEOUT));
         Self { agents, assignment, grants: BTreeMap::new(), rollout, second: 0, stages: Vec::new() }
     }
 
@@ -78,30 +78,37 @@ impl World {
 
     /// A server crash: only the assignment and the grants are left.
     fn restart(&mut self) {
-        self.rollout = Rollout::new(self.assignment.batch_size, Some(ANSWER_WITHIN));
+        self.rollout = Rollout::new(self.assignment.batch_size, Some(APPLY_TIMEOUT));
         self.grants.iter().for_each(|(number, grant)| self.rollout.release(uid(*number), grant));
     }
 
     fn report(&mut self, number: u64, granted: i64) {
         let (agent, now, uid) = (self.agents[number as usize], self.now(), uid(number));
-        let harm = agent
-            .harm
-            .map(|(harm, after)| (harm, self.second - granted - after))
+        let failure = agent
+            .failure
+            .map(|(failure, after)| (failure, self.second - granted - after))
             .filter(|(_, age)| *age >= 0);
-        let is = |wanted| harm.is_some_and(|(harm, _)| harm == wanted);
-        let healthy = agent.was_healthy && !is(Harm::Unhealthy) && harm != Some((Harm::Flaps, 0));
-        self.rollout.hear(
+        let is = |wanted| failure.is_some_and(|(failure, _)| failure == wanted);
+        let healthy =
+            agent.was_healthy && !is(FailureMode::Unhealthy) && failure != Some((FailureMode::Flaps, 0));
+        self.rollout.update_status(
             uid,
-            if is(Harm::Fails) { Standing::Failed } else { Standing::Applied },
+            if is(FailureMode::Fails) { ApplyStatus::Failed } else { ApplyStatus::Applied },
             Some(healthy),
         );
-        self.rollout.look(uid, !is(Harm::Disconnects), None, now);
-        let restarts = if let Some((Harm::RestartsEvery(period), age)) = harm { 1 + age / period } else { 0 };
+        self.rollout.update_presence(uid, !is(FailureMode::Disconnects), None, now);
+        let restarts =
+            if let Some((FailureMode::RestartsEvery(period), age)) = failure { 1 + age / period } else { 0 };
         self.rollout.observe(uid, Incarnation { started: 1 + restarts as u64, session: 1 }, now);
-        if !is(Harm::Disconnects) {
-            self.rollout.check_components(uid, Some(1 | (u64::from(is(Harm::LosesComponent)) * 2)), now);
-            let stopped_at = harm.filter(|_| is(Harm::StopsDelivering)).map(|(_, age)| self.second - age);
-            self.rollout.measure(uid, Some(&samples(self.second, stopped_at)), &Others::default(), now);
+        if !is(FailureMode::Disconnects) {
+            self.rollout.check_components(
+                uid,
+                Some(1 | (u64::from(is(FailureMode::LosesComponent)) * 2)),
+                now,
+            );
+            let stopped_at =
+                failure.filter(|_| is(FailureMode::StopsDelivering)).map(|(_, age)| self.second - age);
+            self.rollout.measure(uid, Some(&samples(self.second, stopped_at)), &ControlGroup::default(), now);
         }
     }
 
@@ -122,7 +129,7 @@ impl World {
             Step::AskApproval => self.assignment.approval = ApprovalState::Pending,
             Step::Release(size) => {
                 self.assignment.batches += 1;
-                self.assignment.approval = ApprovalState::NotAsked;
+                self.assignment.approval = ApprovalState::NotRequested;
                 self.stages.push((self.second, size));
                 for number in released..released + size {
                     let grant = Grant::new(
@@ -152,7 +159,7 @@ impl World {
         (0..seconds).map(|_| self.tick()).find(|step| !matches!(step, Step::Wait(_) | Step::Release(_)))
     }
 
-    fn stopped(&mut self) -> FaultKind {
+    fn run_until_fault(&mut self) -> FaultKind {
         match self.run(3600) {
             Some(Step::Stop(fault)) => fault.kind,
             other => panic!("{other:?} after {:?}", self.stages),
@@ -165,142 +172,161 @@ fn budget(budget: Budget) -> Strategy {
 }
 
 #[test]
-fn the_first_stage_soaks_a_minute_and_later_ones_a_quarter() {
-    let mut world =
-        World::new(vec![SOUND; 20], 10, Strategy { stages: Some(vec![5, 25]), ..Strategy::default() });
-    assert_eq!(world.run(3600), Some(Step::Finish));
-    assert_eq!((&world.stages[..], world.second), (&[(1, 1), (62, 4), (78, 15)][..], 94));
+fn first_stage_soaks_60s_and_later_stages_15s() {
+    let mut sim =
+        Simulation::new(vec![HEALTHY; 20], 10, Strategy { stages: Some(vec![5, 25]), ..Strategy::default() });
+    assert_eq!(sim.run(3600), Some(Step::Finish));
+    assert_eq!((&sim.stages[..], sim.second), (&[(1, 1), (62, 4), (78, 15)][..], 94));
 }
 
 #[test]
 fn each_late_failure_stops_the_first_stage() {
-    for (harm, after, kind) in [
-        (Harm::Fails, 55, FaultKind::Failed),
-        (Harm::Unhealthy, 5, FaultKind::HealthLost),
-        (Harm::LosesComponent, 59, FaultKind::HealthLost),
-        (Harm::Flaps, 59, FaultKind::HealthLost),
-        (Harm::RestartsEvery(50), 50, FaultKind::RestartLoop),
-        (Harm::Disconnects, 59, FaultKind::Disconnected),
-        (Harm::StopsDelivering, 0, FaultKind::Telemetry),
-        (Harm::StopsDelivering, 55, FaultKind::Telemetry),
+    for (failure, after, kind) in [
+        (FailureMode::Fails, 55, FaultKind::Failed),
+        (FailureMode::Unhealthy, 5, FaultKind::HealthLost),
+        (FailureMode::LosesComponent, 59, FaultKind::HealthLost),
+        (FailureMode::Flaps, 59, FaultKind::HealthLost),
+        (FailureMode::RestartsEvery(50), 50, FaultKind::RestartLoop),
+        (FailureMode::Disconnects, 59, FaultKind::Disconnected),
+        (FailureMode::StopsDelivering, 0, FaultKind::Telemetry),
+        (FailureMode::StopsDelivering, 55, FaultKind::Telemetry),
     ] {
-        let mut world = World::new(vec![harmed(harm, after); 50], 10, Strategy::default());
-        assert_eq!((world.stopped(), world.grants.len()), (kind, 5), "{harm:?}");
+        let mut sim = Simulation::new(vec![failing(failure, after); 50], 10, Strategy::default());
+        assert_eq!((sim.run_until_fault(), sim.grants.len()), (kind, 5), "{failure:?}");
     }
 }
 
 #[test]
 fn earlier_stages_stay_watched_and_the_last_one_soaks_too() {
-    let mut world = World::new(vec![harmed(Harm::Unhealthy, 70); 4], 50, Strategy::default());
-    assert_eq!((world.stopped(), world.grants.len()), (FaultKind::HealthLost, 4));
+    let mut sim = Simulation::new(vec![failing(FailureMode::Unhealthy, 70); 4], 50, Strategy::default());
+    assert_eq!((sim.run_until_fault(), sim.grants.len()), (FaultKind::HealthLost, 4));
 }
 
 #[test]
 fn one_restart_repeats_the_soak_and_is_no_failure() {
-    let mut world = World::new(vec![harmed(Harm::RestartsEvery(9999), 30), SOUND], 50, Strategy::default());
-    assert_eq!((world.run(3600), world.stages[1].0), (Some(Step::Finish), 91));
+    let mut sim = Simulation::new(
+        vec![failing(FailureMode::RestartsEvery(9999), 30), HEALTHY],
+        50,
+        Strategy::default(),
+    );
+    assert_eq!((sim.run(3600), sim.stages[1].0), (Some(Step::Finish), 91));
 }
 
 #[test]
 fn agents_that_were_unhealthy_do_not_count_and_do_not_shorten_the_next_soak() {
-    for harm in [Harm::Unhealthy, Harm::RestartsEvery(2), Harm::Disconnects, Harm::StopsDelivering] {
-        let ill = Agent { was_healthy: false, ..harmed(harm, 3) };
-        let mut world = World::new(vec![ill, SOUND, SOUND], 33, Strategy::default());
-        assert_eq!(world.run(3600), Some(Step::Finish), "{harm:?}");
-        assert_eq!(world.stages, [(1, 1), (62, 1), (123, 1)], "{harm:?}");
+    for failure in [
+        FailureMode::Unhealthy,
+        FailureMode::RestartsEvery(2),
+        FailureMode::Disconnects,
+        FailureMode::StopsDelivering,
+    ] {
+        let unhealthy = Agent { was_healthy: false, ..failing(failure, 3) };
+        let mut sim = Simulation::new(vec![unhealthy, HEALTHY, HEALTHY], 33, Strategy::default());
+        assert_eq!(sim.run(3600), Some(Step::Finish), "{failure:?}");
+        assert_eq!(sim.stages, [(1, 1), (62, 1), (123, 1)], "{failure:?}");
     }
 }
 
 #[test]
 fn the_budget_counts_agents_that_recovered_and_survives_a_restart() {
-    let mut agents = vec![SOUND; 20];
-    agents[0] = harmed(Harm::Flaps, 5);
-    assert_eq!(World::new(agents.clone(), 50, budget(Budget::Percent(10))).run(3600), Some(Step::Finish));
-    assert_eq!(World::new(agents.clone(), 25, budget(Budget::Percent(10))).stopped(), FaultKind::HealthLost);
-    agents[15] = harmed(Harm::Fails, 1);
-    let mut world = World::new(agents, 50, budget(Budget::Agents(1)));
-    assert_eq!(world.run(30), None);
-    world.restart();
-    assert_eq!(world.stopped(), FaultKind::Failed, "the failure that exceeded the budget is named");
+    let mut agents = vec![HEALTHY; 20];
+    agents[0] = failing(FailureMode::Flaps, 5);
+    assert_eq!(
+        Simulation::new(agents.clone(), 50, budget(Budget::Percent(10))).run(3600),
+        Some(Step::Finish)
+    );
+    assert_eq!(
+        Simulation::new(agents.clone(), 25, budget(Budget::Percent(10))).run_until_fault(),
+        FaultKind::HealthLost
+    );
+    agents[15] = failing(FailureMode::Fails, 1);
+    let mut sim = Simulation::new(agents, 50, budget(Budget::Agents(1)));
+    assert_eq!(sim.run(30), None);
+    sim.restart();
+    assert_eq!(sim.run_until_fault(), FaultKind::Failed, "the failure that exceeded the budget is named");
 }
 
 #[test]
 fn no_budget_covers_a_first_stage_that_failed_as_a_whole() {
-    let mut world = World::new(vec![harmed(Harm::Fails, 1); 20], 10, budget(Budget::Agents(50)));
-    assert_eq!((world.stopped(), world.grants.len()), (FaultKind::Failed, 2));
+    let mut sim = Simulation::new(vec![failing(FailureMode::Fails, 1); 20], 10, budget(Budget::Agents(50)));
+    assert_eq!((sim.run_until_fault(), sim.grants.len()), (FaultKind::Failed, 2));
 }
 
 #[test]
-fn a_restart_repeats_the_soak_because_nobody_was_watching() {
-    let mut world = World::new(vec![SOUND; 2], 50, Strategy::default());
-    assert_eq!(world.run(50), None);
-    world.restart();
-    assert_eq!((world.run(3600), world.stages[1].0), (Some(Step::Finish), 111));
+fn server_restart_repeats_the_soak() {
+    let mut sim = Simulation::new(vec![HEALTHY; 2], 50, Strategy::default());
+    assert_eq!(sim.run(50), None);
+    sim.restart();
+    assert_eq!((sim.run(3600), sim.stages[1].0), (Some(Step::Finish), 111));
 }
 
 #[test]
 fn approval_is_asked_after_the_soak_and_the_gates_keep_watching() {
     let strategy = |approval| Strategy { approval: Some(approval), ..Strategy::default() };
     for (approval, expected) in [(Approval::First, 1), (Approval::Every, 2)] {
-        let (mut world, mut asked) = (World::new(vec![SOUND; 3], 33, strategy(approval)), 0);
-        while world.run(3600) == Some(Step::AskApproval) {
+        let (mut sim, mut asked) = (Simulation::new(vec![HEALTHY; 3], 33, strategy(approval)), 0);
+        while sim.run(3600) == Some(Step::AskApproval) {
             asked += 1;
-            assert!(world.second > 60);
-            world.restart();
-            assert_eq!((world.run(500), world.grants.len()), (None, asked));
-            world.assignment.approval = ApprovalState::Given;
-            assert_eq!(world.tick(), Step::Release(1));
+            assert!(sim.second > 60);
+            sim.restart();
+            assert_eq!((sim.run(500), sim.grants.len()), (None, asked));
+            sim.assignment.approval = ApprovalState::Approved;
+            assert_eq!(sim.tick(), Step::Release(1));
         }
         assert_eq!(asked, expected);
     }
-    let mut world = World::new(vec![harmed(Harm::Unhealthy, 900); 3], 33, strategy(Approval::First));
-    assert_eq!(world.run(3600), Some(Step::AskApproval));
-    assert_eq!((world.stopped(), world.grants.len()), (FaultKind::HealthLost, 1));
+    let mut sim =
+        Simulation::new(vec![failing(FailureMode::Unhealthy, 900); 3], 33, strategy(Approval::First));
+    assert_eq!(sim.run(3600), Some(Step::AskApproval));
+    assert_eq!((sim.run_until_fault(), sim.grants.len()), (FaultKind::HealthLost, 1));
 }
 
 #[test]
 fn an_agent_that_reports_no_status_may_be_unhealthy_while_it_restarts() {
-    for (harm, finishes) in [(Harm::Flaps, true), (Harm::Unhealthy, false)] {
-        let mut world = World::new(vec![harmed(harm, 1)], 100, Strategy::default());
-        world.tick();
-        world.rollout.assume(uid(0), true);
-        assert_eq!(world.run(3600) == Some(Step::Finish), finishes);
-        assert_eq!(world.second, if finishes { 3 } else { 17 });
+    for (failure, finishes) in [(FailureMode::Flaps, true), (FailureMode::Unhealthy, false)] {
+        let mut sim = Simulation::new(vec![failing(failure, 1)], 100, Strategy::default());
+        sim.tick();
+        sim.rollout.set_assumed(uid(0), true);
+        assert_eq!(sim.run(3600) == Some(Step::Finish), finishes);
+        assert_eq!(sim.second, if finishes { 3 } else { 17 });
     }
 }
 
 #[test]
 fn the_status_counts_agents_and_what_each_gate_covers() {
-    let agents = vec![SOUND, SOUND, harmed(Harm::Fails, 1), Agent { was_healthy: false, ..SOUND }];
-    let mut world = World::new(agents, 100, Strategy { soak_seconds: Some(60), ..budget(Budget::Agents(2)) });
-    assert_eq!(world.run(10), None);
+    let agents =
+        vec![HEALTHY, HEALTHY, failing(FailureMode::Fails, 1), Agent { was_healthy: false, ..HEALTHY }];
+    let mut sim =
+        Simulation::new(agents, 100, Strategy { soak_seconds: Some(60), ..budget(Budget::Agents(2)) });
+    assert_eq!(sim.run(10), None);
     let coverage = Coverage { agents: 4, health: 3, components: 2, telemetry: 3, validation: 0 };
     let phase = Some(Phase::Soaking(UnixMillis(62_000)));
     let expected = Status { phase, released: 4, healthy: 3, failed: 1, allowed: 2, measured: 3, coverage };
-    assert_eq!(world.rollout.status(world.now()), expected);
-    world.rollout.pardon(uid(2));
-    assert_eq!(world.rollout.watched().len(), 3);
+    assert_eq!(sim.rollout.status(sim.now()), expected);
+    sim.rollout.ignore_agent(uid(2));
+    assert_eq!(sim.rollout.watched().len(), 3);
 }
 
 #[test]
 fn a_component_that_recovers_with_the_revision_is_no_failure() {
-    let mut world = World::new(vec![SOUND], 100, Strategy { soak_seconds: Some(60), ..Strategy::default() });
-    assert_eq!(world.run(3), None);
-    world.rollout.check_components(uid(0), Some(0), world.now());
-    assert_eq!(world.rollout.evaluate(UnixMillis(30_000)), []);
+    let mut sim =
+        Simulation::new(vec![HEALTHY], 100, Strategy { soak_seconds: Some(60), ..Strategy::default() });
+    assert_eq!(sim.run(3), None);
+    sim.rollout.check_components(uid(0), Some(0), sim.now());
+    assert_eq!(sim.rollout.evaluate(UnixMillis(30_000)), []);
 }
 
 #[test]
-fn goodbyes_stop_a_rollout_only_above_the_churn_of_the_others() {
+fn departures_stop_a_rollout_only_above_background_churn() {
     for (others, stops) in [(0, true), (80, false)] {
-        let mut world = World::new(vec![SOUND; 100], 10, Strategy::default());
-        assert_eq!(world.run(5), None);
-        world.rollout.set_others_departed(others);
+        let mut sim = Simulation::new(vec![HEALTHY; 100], 10, Strategy::default());
+        assert_eq!(sim.run(5), None);
+        sim.rollout.set_others_departed(others);
         for number in 0..5 {
-            world.rollout.look(uid(number), false, None, world.now());
-            world.rollout.set_departed(uid(number), true);
+            sim.rollout.update_presence(uid(number), false, None, sim.now());
+            sim.rollout.set_departed(uid(number), true);
         }
-        let step = world.rollout.step(UnixMillis(70_000), 90);
+        let step = sim.rollout.step(UnixMillis(70_000), 90);
         assert_eq!(matches!(step, Step::Stop(_)), stops, "{step:?}");
     }
 }
@@ -308,22 +334,30 @@ fn goodbyes_stop_a_rollout_only_above_the_churn_of_the_others() {
 #[test]
 fn the_telemetry_gate_can_be_switched_off() {
     let off = Strategy { telemetry_gate: Some(false), ..Strategy::default() };
-    assert_eq!(World::new(vec![harmed(Harm::StopsDelivering, 0); 2], 50, off).run(3600), Some(Step::Finish));
+    assert_eq!(
+        Simulation::new(vec![failing(FailureMode::StopsDelivering, 0); 2], 50, off).run(3600),
+        Some(Step::Finish)
+    );
 }
 
 #[test]
 fn a_few_late_joiners_do_not_keep_a_rollout_from_finishing() {
-    let mut world = World::new(vec![SOUND; 20], 50, Strategy::default());
-    assert_eq!(world.run(3600), Some(Step::Finish));
-    world.rollout.drain();
-    assert_eq!(world.rollout.step(world.now(), 2), Step::Finish);
-    assert_eq!(world.rollout.step(world.now(), 3), Step::Release(3));
+    let mut sim = Simulation::new(vec![HEALTHY; 20], 50, Strategy::default());
+    assert_eq!(sim.run(3600), Some(Step::Finish));
+    sim.rollout.drain();
+    assert_eq!(sim.rollout.step(sim.now(), 2), Step::Finish);
+    assert_eq!(sim.rollout.step(sim.now(), 3), Step::Release(3));
 }
 
-fn any_harm() -> impl proptest::strategy::Strategy<Value = Harm> {
-    let harms =
-        [Harm::Fails, Harm::Unhealthy, Harm::RestartsEvery(7), Harm::Disconnects, Harm::StopsDelivering];
-    prop::sample::select(harms.to_vec())
+fn any_failure() -> impl proptest::strategy::Strategy<Value = FailureMode> {
+    let failures = [
+        FailureMode::Fails,
+        FailureMode::Unhealthy,
+        FailureMode::RestartsEvery(7),
+        FailureMode::Disconnects,
+        FailureMode::StopsDelivering,
+    ];
+    prop::sample::select(failures.to_vec())
 }
 
 fn any_stages() -> impl proptest::strategy::Strategy<Value = Vec<u8>> {
@@ -335,12 +369,12 @@ proptest! {
 
     #[test]
     fn a_failure_within_the_soak_never_leaves_the_first_stage(
-        (harm, after, count) in (any_harm(), 1..18i64, 2..30usize),
+        (harm, after, count) in (any_failure(), 1..18i64, 2..30usize),
         (percent, stages, allowed) in (1..50u8, any_stages(), 0..40u32),
         crashes in prop::collection::vec(1..25i64, 0..4),
     ) {
         let strategy = Strategy { soak_seconds: Some(20), stages: Some(stages), ..budget(Budget::Agents(allowed)) };
-        let mut world = World::new(vec![harmed(harm, after); count], percent, strategy);
+        let mut world = Simulation::new(vec![failing(harm, after); count], percent, strategy);
         let early = crashes.into_iter().find_map(|seconds| {
             let end = world.run(seconds);
             world.restart();
@@ -352,13 +386,13 @@ proptest! {
 
     #[test]
     fn a_rollout_finishes_in_the_previewed_stages_exactly_if_the_budget_holds(
-        harms in prop::collection::vec(prop::option::weighted(0.15, (any_harm(), 1..4i64)), 1..16),
+        harms in prop::collection::vec(prop::option::weighted(0.15, (any_failure(), 1..4i64)), 1..16),
         (percent, stages, allowed) in (10..=100u8, any_stages(), 0..4u32),
     ) {
         let strategy = Strategy { soak_seconds: Some(10), later_soak_seconds: Some(10), stages: Some(stages), ..budget(Budget::Agents(allowed)) };
-        let agents = [None].iter().chain(&harms).map(|harm| Agent { harm: *harm, ..SOUND }).collect::<Vec<_>>();
+        let agents = [None].iter().chain(&harms).map(|harm| Agent { failure: *harm, ..HEALTHY }).collect::<Vec<_>>();
         let previewed = strategy.stage_sizes(percent, agents.len() as u64, 0);
-        let mut world = World::new(agents, percent, strategy);
+        let mut world = Simulation::new(agents, percent, strategy);
         let end = world.run(3600);
         if harms.iter().flatten().count() <= allowed as usize {
             prop_assert_eq!(end, Some(Step::Finish));

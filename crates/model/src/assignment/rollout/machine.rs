@@ -6,22 +6,22 @@ use std::time::Duration;
 use opamp_proto::InstanceUid;
 
 use super::released::{Gates, Incarnation, Released};
-use super::{ANSWER_WITHIN, Coverage, Fault, FaultKind, Phase, Status, Step};
-use crate::assignment::delivery::{Others, Sample, Update, Verdict};
-use crate::assignment::standing::Standing;
+use super::{APPLY_TIMEOUT, Coverage, Fault, FaultKind, Phase, Status, Step};
+use crate::assignment::delivery::{ControlGroup, Sample, Update, Verdict};
+use crate::assignment::standing::ApplyStatus;
 use crate::assignment::strategy::{DEFAULT_SOAK, Record};
 use crate::assignment::{ApprovalState, Assignment, Grant, Slot, Strategy};
 use crate::time::UnixMillis;
 
-/// Fewer goodbyes than this say nothing about a revision.
-const EXODUS: u64 = 3;
+/// Minimum number of graceful disconnects that can implicate a revision.
+const MIN_SUSPICIOUS_DEPARTURES: u64 = 3;
 
-/// A rollout that is under way.
+/// A rollout in progress.
 #[derive(Debug, Clone, Default)]
 pub struct Rollout {
     batch_size: u64,
-    /// How long agents that left are waited for; `None`: without end, where the whole batch did.
-    absence: Option<Duration>,
+    /// How long to wait for disconnected agents. `None` waits indefinitely if the whole batch disconnected.
+    absence_timeout: Option<Duration>,
     strategy: Strategy,
     /// The soak times of the first stage and of later ones.
     soaks: (Duration, Duration),
@@ -31,21 +31,21 @@ pub struct Rollout {
     /// Whether a stage has taken every candidate.
     drained: bool,
     record: Record,
-    /// How long the revision may hold data back on purpose.
+    /// How long the revision may intentionally buffer data.
     hold: Duration,
-    /// How many agents that were not released have said goodbye.
+    /// Number of unreleased agents that disconnected gracefully.
     others_departed: u64,
     pub(super) released: HashMap<InstanceUid, Released>,
 }
 
 impl Rollout {
-    /// A rollout in batches of this size, without soak, that has released nobody. `absence` is how long agents that
-    /// left before they answered are waited for; `None`: a batch of which nobody else is left is waited for without end.
+    /// Creates a rollout with no soak and no released agents. `absence` is how long to wait for agents that disconnect
+    /// before responding; `None` waits indefinitely if the whole batch did.
     pub fn new(batch_size: u64, absence: Option<Duration>) -> Self {
-        Self { batch_size: batch_size.max(1), absence, ..Self::default() }
+        Self { batch_size: batch_size.max(1), absence_timeout: absence, ..Self::default() }
     }
 
-    /// Takes over the assignment's strategy and stage, which can change at any time.
+    /// Copies the assignment's strategy and stage, which can change at any time.
     pub fn configure(&mut self, assignment: &Assignment) {
         self.strategy.clone_from(&assignment.rollout_strategy);
         if assignment.slot == Slot::Telemetry {
@@ -53,40 +53,41 @@ impl Rollout {
             self.strategy.telemetry_gate = Some(false);
         }
         self.soaks = self.strategy.soaks(assignment.rollout_percent);
-        (self.batch_size, self.stage) = (assignment.batch_size, assignment.batches);
+        self.batch_size = assignment.batch_size;
+        self.stage = assignment.batches;
         self.approval = assignment.approval;
         self.record = Record::of(assignment).unwrap_or_default();
     }
 
-    /// Tells the telemetry gate how long the revision may hold data back on purpose.
+    /// Sets how long the telemetry gate lets the revision intentionally buffer data.
     pub const fn set_hold(&mut self, hold: Duration) {
         self.hold = hold;
     }
 
-    /// How many agents that were not released have said goodbye since the start: the fleet's usual churn.
+    /// Sets the background churn: the number of unreleased agents that disconnected gracefully since the start.
     pub const fn set_others_departed(&mut self, count: u64) {
         self.others_departed = count;
     }
 
-    /// Whether a released agent that is not connected said goodbye.
+    /// Sets whether a released agent disconnected gracefully.
     pub fn set_departed(&mut self, uid: InstanceUid, departed: bool) {
         if let Some(released) = self.released.get_mut(&uid) {
             released.departed = departed;
         }
     }
 
-    /// The set of a connected agent's unhealthy components; `None` if it reports no components.
+    /// Records a connected agent's set of unhealthy components; `None` if it reports no components.
     pub fn check_components(&mut self, uid: InstanceUid, unhealthy: Option<u64>, now: UnixMillis) {
         let soaks = self.gates().soaks;
-        let Some(one) = self.released.get_mut(&uid).filter(|one| one.failure.is_none()) else { return };
-        let new = unhealthy.unwrap_or(0) & !one.baseline.map_or(0, |baseline| baseline.unhealthy);
-        let counts = soaks && one.was_healthy && one.standing == Standing::Applied;
-        one.has_components = unhealthy.is_some() && counts;
-        one.degraded_since = one.degraded_since.or(Some(now)).filter(|_| counts && new != 0);
+        let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
+        let new = unhealthy.unwrap_or(0) & !agent.baseline.map_or(0, |baseline| baseline.unhealthy);
+        let counts = soaks && agent.was_healthy && agent.apply_status == ApplyStatus::Applied;
+        agent.has_components = unhealthy.is_some() && counts;
+        agent.degraded_since = agent.degraded_since.or(Some(now)).filter(|_| counts && new != 0);
     }
 
     fn departed(&self) -> u64 {
-        self.released.values().filter(|one| one.departed).count() as u64
+        self.released.values().filter(|agent| agent.departed).count() as u64
     }
 
     /// The number of agents that stages are sized for: as at the first stage, unless the fleet has grown by half.
@@ -99,51 +100,58 @@ impl Rollout {
         Gates {
             soaks: self.stage > 0 && !self.soaks.0.max(self.soaks.1).is_zero(),
             telemetry: self.strategy.telemetry_gate != Some(false),
-            is_patient: self.absence.is_none(),
+            waits_indefinitely: self.absence_timeout.is_none(),
         }
     }
 
-    /// An agent was released, now or before a restart. It is heard of later.
+    /// Adds an agent released now or before a restart. Its status is reported separately.
     pub fn release(&mut self, uid: InstanceUid, grant: &Grant) {
-        self.released.insert(uid, Released::new(grant, self.absence.unwrap_or(ANSWER_WITHIN)));
+        self.released.insert(uid, Released::new(grant, self.absence_timeout.unwrap_or(APPLY_TIMEOUT)));
     }
 
-    /// The last stage took every candidate.
+    /// Marks that the last stage took every candidate.
     pub const fn drain(&mut self) {
         self.drained = true;
     }
 
-    /// How a released agent fares. About others there is nothing to know.
-    pub fn hear(&mut self, uid: InstanceUid, standing: Standing, healthy: Option<bool>) {
+    /// Updates a released agent's status. Other agents are ignored.
+    pub fn update_status(&mut self, uid: InstanceUid, standing: ApplyStatus, healthy: Option<bool>) {
         if let Some(released) = self.released.get_mut(&uid) {
-            (released.standing, released.healthy) = (standing, healthy);
+            released.apply_status = standing;
+            released.healthy = healthy;
         }
     }
 
-    /// Whether an agent's standing is only assumed, because it reports no status.
-    pub fn assume(&mut self, uid: InstanceUid, assumed: bool) {
+    /// Sets whether an agent's status is assumed because it reports none.
+    pub fn set_assumed(&mut self, uid: InstanceUid, assumed: bool) {
         if let Some(released) = self.released.get_mut(&uid) {
             released.assumed = assumed;
         }
     }
 
-    /// Whether a released agent is there, and the gap that it keeps between its messages, if it polls. An agent that
-    /// comes back has all its time again; one that polls seldom has three of its gaps.
-    pub fn look(&mut self, uid: InstanceUid, is_there: bool, gap: Option<Duration>, now: UnixMillis) {
+    /// Updates a released agent's connection state and, if it polls, its poll interval. Reconnecting restarts its
+    /// timeout. Timeouts are at least three poll intervals.
+    pub fn update_presence(
+        &mut self,
+        uid: InstanceUid,
+        is_connected: bool,
+        poll_interval: Option<Duration>,
+        now: UnixMillis,
+    ) {
         let Some(released) = self.released.get_mut(&uid) else { return };
-        released.seen |= is_there;
-        match (is_there, released.gone) {
-            (true, Some(_)) => (released.since, released.gone) = (now, None),
-            (false, None) => released.gone = Some(now),
+        released.was_connected |= is_connected;
+        match (is_connected, released.disconnected_at) {
+            (true, Some(_)) => (released.since, released.disconnected_at) = (now, None),
+            (false, None) => released.disconnected_at = Some(now),
             _ => {}
         }
-        if let Some(gap) = gap {
-            released.patience = ANSWER_WITHIN.max(gap * 3);
-            released.absence = self.absence.unwrap_or(ANSWER_WITHIN).max(gap * 3);
+        if let Some(poll_interval) = poll_interval {
+            released.response_timeout = APPLY_TIMEOUT.max(poll_interval * 3);
+            released.absence_timeout = self.absence_timeout.unwrap_or(APPLY_TIMEOUT).max(poll_interval * 3);
         }
     }
 
-    /// Which run of a connected agent this is.
+    /// Records a connected agent's incarnation, to detect restarts.
     pub fn observe(&mut self, uid: InstanceUid, incarnation: Incarnation, now: UnixMillis) {
         if let Some(released) = self.released.get_mut(&uid) {
             released.observe(incarnation, self.soaks.0, now);
@@ -152,51 +160,51 @@ impl Rollout {
 
     /// Whether the telemetry gate applies to an agent.
     pub fn is_measured(&self, uid: InstanceUid) -> bool {
-        self.released.get(&uid).is_some_and(|one| one.is_measured(self.gates()))
+        self.released.get(&uid).is_some_and(|agent| agent.is_measured(self.gates()))
     }
 
-    /// A connected agent's samples, oldest first; `None` if it is no longer asked to send its metrics.
+    /// Evaluates a connected agent's samples, oldest first; `None` if its metrics are no longer requested.
     pub fn measure(
         &mut self,
         uid: InstanceUid,
         samples: Option<&[Sample]>,
-        others: &Others,
+        others: &ControlGroup,
         now: UnixMillis,
     ) {
         let confirm = self.soaks.0.max(self.soaks.1).min(DEFAULT_SOAK);
-        let Some(one) = self.released.get_mut(&uid).filter(|one| one.failure.is_none()) else { return };
-        let (Some(baseline), Some(applied)) = (one.baseline, one.applied_at) else { return };
-        let (applied, hold) = (applied.max(one.since), self.hold);
-        let doubted =
-            if one.verdict == Verdict::Pending { one.doubted_since.unwrap_or(applied) } else { now };
-        let update = Update { released: one.granted, applied, doubted, confirm, hold };
-        one.has_metrics = samples.is_some();
+        let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
+        let (Some(baseline), Some(applied)) = (agent.baseline, agent.applied_at) else { return };
+        let (applied, hold) = (applied.max(agent.since), self.hold);
+        let pending_since =
+            if agent.verdict == Verdict::Pending { agent.pending_since.unwrap_or(applied) } else { now };
+        let update = Update { released: agent.granted, applied, pending_since, confirm, hold };
+        agent.has_metrics = samples.is_some();
         let verdict =
-            samples.map_or(Verdict::Delivering, |samples| baseline.judge(samples, update, others, now));
-        if (one.verdict, verdict) == (Verdict::Delivering, Verdict::Pending) {
-            one.doubted_since = Some(now);
+            samples.map_or(Verdict::Delivering, |samples| baseline.evaluate(samples, update, others, now));
+        if (agent.verdict, verdict) == (Verdict::Delivering, Verdict::Pending) {
+            agent.pending_since = Some(now);
         }
-        one.verdict = verdict;
+        agent.verdict = verdict;
     }
 
     /// The telemetry gate's verdict on an agent.
     pub fn verdict(&self, uid: InstanceUid) -> Option<Verdict> {
-        self.released.get(&uid).map(|one| one.verdict)
+        self.released.get(&uid).map(|agent| agent.verdict)
     }
 
-    /// An agent reported progress with a download, so its time to answer starts again.
-    pub fn progressed(&mut self, uid: InstanceUid, now: UnixMillis) {
+    /// Restarts an agent's response timeout after it reports download progress.
+    pub fn record_progress(&mut self, uid: InstanceUid, now: UnixMillis) {
         if let Some(released) = self.released.get_mut(&uid) {
             released.since = now;
         }
     }
 
-    /// How long an agent has for its answer.
-    pub fn patience(&self, uid: InstanceUid) -> Duration {
-        self.released.get(&uid).map_or(ANSWER_WITHIN, |released| released.patience)
+    /// Returns an agent's response timeout.
+    pub fn response_timeout(&self, uid: InstanceUid) -> Duration {
+        self.released.get(&uid).map_or(APPLY_TIMEOUT, |released| released.response_timeout)
     }
 
-    /// An agent that was released is gone for good, or another assignment has it now.
+    /// Removes an agent that was deleted or moved to another assignment.
     pub fn forget(&mut self, uid: InstanceUid) {
         self.released.remove(&uid);
     }
@@ -204,51 +212,53 @@ impl Rollout {
     /// Starts the soak time of agents that have applied the revision. Returns the failures that are not recorded yet.
     pub fn evaluate(&mut self, now: UnixMillis) -> Vec<(InstanceUid, FaultKind)> {
         let (gates, mut new) = (self.gates(), Vec::new());
-        for (uid, one) in &mut self.released {
-            if one.standing == Standing::Applied && one.applied_at.is_none() {
-                (one.applied_at, one.stable_since) = (Some(now), Some(now));
+        for (uid, agent) in &mut self.released {
+            if agent.apply_status == ApplyStatus::Applied && agent.applied_at.is_none() {
+                agent.applied_at = Some(now);
+                agent.stable_since = Some(now);
             }
-            one.unhealthy_since = one.unhealthy_since.or(Some(now)).filter(|_| one.healthy == Some(false));
-            new.extend(one.fault(gates, now).filter(|_| one.failure.is_none()).map(|kind| (*uid, kind)));
+            agent.unhealthy_since =
+                agent.unhealthy_since.or(Some(now)).filter(|_| agent.healthy == Some(false));
+            new.extend(agent.fault(gates, now).filter(|_| agent.failure.is_none()).map(|kind| (*uid, kind)));
         }
         new
     }
 
-    /// A failure was stored. It counts against the budget even if the agent recovers.
+    /// Marks a failure as persisted. It counts against the budget even if the agent recovers.
     pub fn record(&mut self, uid: InstanceUid, kind: FaultKind) {
         if let Some(released) = self.released.get_mut(&uid) {
             released.failure = Some(kind);
         }
     }
 
-    /// An operator goes on in spite of what was seen; the agents that are forgiven.
-    pub fn forgive(&mut self, now: UnixMillis) -> Vec<InstanceUid> {
+    /// Ignores all current failures at an operator's request. Returns the affected agents.
+    pub fn ignore_failures(&mut self, now: UnixMillis) -> Vec<InstanceUid> {
         let gates = self.gates();
-        let forgiven = self.matching(|one| one.fault(gates, now).is_some());
-        forgiven.iter().for_each(|uid| self.pardon(*uid));
-        forgiven
+        let ignored = self.matching(|agent| agent.fault(gates, now).is_some());
+        ignored.iter().for_each(|uid| self.ignore_agent(*uid));
+        ignored
     }
 
-    /// An operator goes on in spite of what this agent does.
-    pub fn pardon(&mut self, uid: InstanceUid) {
+    /// Exempts one agent from the gates at an operator's request.
+    pub fn ignore_agent(&mut self, uid: InstanceUid) {
         if let Some(released) = self.released.get_mut(&uid) {
             released.forgiven = true;
         }
     }
 
     fn matching(&self, test: impl Fn(&Released) -> bool) -> Vec<InstanceUid> {
-        self.released.iter().filter(|(_, one)| test(one)).map(|(uid, _)| *uid).collect()
+        self.released.iter().filter(|(_, agent)| test(agent)).map(|(uid, _)| *uid).collect()
     }
 
-    /// The agents whose connection matters: all of them if the rollout soaks, else those that have not answered.
+    /// Returns the agents whose connection matters: all if the rollout soaks, otherwise those that have not responded.
     pub fn watched(&self) -> Vec<InstanceUid> {
         let soaks = self.gates().soaks;
-        self.matching(|one| !one.forgiven && (soaks || !one.is_settled()))
+        self.matching(|agent| !agent.forgiven && (soaks || !agent.is_settled()))
     }
 
-    /// The agents that left before they answered and were waited for, in an order that does not depend on chance.
+    /// Returns the agents that disconnected before responding and timed out, sorted.
     pub fn left(&self, now: UnixMillis) -> Vec<InstanceUid> {
-        let mut left = self.matching(|one| one.has_left(self.gates(), now));
+        let mut left = self.matching(|agent| agent.has_left(self.gates(), now));
         left.sort_unstable();
         left
     }
@@ -263,33 +273,35 @@ impl Rollout {
         let (gates, released) = (self.gates(), self.released.len() as u64);
         let allowed = self.strategy.budget().allows(released);
         let mut status = Status { released, allowed, phase: self.phase(now), ..Status::default() };
-        for one in self.released.values() {
-            let is_failed = one.fault(gates, now).is_some();
+        for agent in self.released.values() {
+            let is_failed = agent.fault(gates, now).is_some();
             status.failed += u64::from(is_failed);
-            status.healthy += u64::from(!is_failed && !one.forgiven && one.is_settled());
-            status.measured += u64::from(one.is_measured(gates));
-            status.coverage.health += u64::from(one.was_healthy && one.healthy.is_some());
-            status.coverage.components += u64::from(one.has_components);
-            status.coverage.telemetry += u64::from(one.has_metrics);
+            status.healthy += u64::from(!is_failed && !agent.forgiven && agent.is_settled());
+            status.measured += u64::from(agent.is_measured(gates));
+            status.coverage.health += u64::from(agent.was_healthy && agent.healthy.is_some());
+            status.coverage.components += u64::from(agent.has_components);
+            status.coverage.telemetry += u64::from(agent.has_metrics);
         }
         status.coverage =
             Coverage { agents: released, validation: self.record.coverage.validation, ..status.coverage };
         status
     }
 
-    /// What to do now. `candidates`: how many agents could be released and are not.
+    /// Returns the next action. `candidates` is the number of eligible agents not yet released.
     ///
-    /// Who left before it answered is waited for for a while, and then left out: it is offered the revision when it is
-    /// back. But where nobody of the last batch has applied the revision, the rollout stops: it may be what ended them.
+    /// An agent that disconnects before responding is skipped after a timeout, and is offered the revision when it
+    /// reconnects. If no agent of the last batch applied the revision, the rollout stops, because the revision may have
+    /// terminated them.
     pub fn step(&self, now: UnixMillis, candidates: u64) -> Step {
         let (gates, status) = (self.gates(), self.status(now));
         let stop = |(uid, kind)| Step::Stop(Fault { kind, agent: Some(uid), text: String::new() });
-        // No budget covers a revision that has worked nowhere.
+        // The budget does not apply if every released agent failed.
         if status.failed > status.allowed || (status.failed > 0 && status.failed == status.released) {
             let faults =
-                self.released.iter().filter_map(|(uid, one)| Some((one, *uid, one.fault(gates, now)?)));
-            // The one that exceeded the budget is named, and which of several does not depend on chance.
-            if let Some((_, uid, kind)) = faults.min_by_key(|(one, uid, _)| (one.failure.is_some(), *uid)) {
+                self.released.iter().filter_map(|(uid, agent)| Some((agent, *uid, agent.fault(gates, now)?)));
+            // Name the agent that exceeded the budget, breaking ties deterministically.
+            if let Some((_, uid, kind)) = faults.min_by_key(|(agent, uid, _)| (agent.failure.is_some(), *uid))
+            {
                 return stop((uid, kind));
             }
         }
@@ -297,9 +309,11 @@ impl Rollout {
             return Step::Wait(Some(due));
         }
         let left = self.left(now);
-        let may_return = |one: &Released| one.gone.is_some_and(|gone| now < gone.after(one.absence));
-        match left.first().filter(|_| !self.last_batch_has_it()) {
-            Some(_) if self.absence.is_none() => return Step::Wait(None),
+        let may_return = |agent: &Released| {
+            agent.disconnected_at.is_some_and(|gone| now < gone.after(agent.absence_timeout))
+        };
+        match left.first().filter(|_| !self.last_batch_applied()) {
+            Some(_) if self.absence_timeout.is_none() => return Step::Wait(None),
             Some(_) if left.iter().filter_map(|uid| self.released.get(uid)).any(may_return) => {
                 return Step::Wait(None);
             }
@@ -312,19 +326,21 @@ impl Rollout {
             None => {}
         }
         let early = self.departed_untested(now);
-        let has_nobody = !early.is_empty() && early.len() as u64 == status.released;
-        if let Some(uid) =
-            early.first().filter(|_| self.is_exodus(early.len() as u64) || has_nobody && candidates == 0)
+        let all_departed = !early.is_empty() && early.len() as u64 == status.released;
+        if let Some(uid) = early
+            .first()
+            .filter(|_| self.is_mass_departure(early.len() as u64) || all_departed && candidates == 0)
         {
             return stop((*uid, FaultKind::Left));
         }
         // Agents that replace departed ones are new candidates after every soak, but no growth of the fleet.
         let joined = candidates.saturating_sub(self.departed());
-        if candidates == 0 || (gates.soaks && self.drained && !has_nobody && joined * 10 <= status.released) {
+        if candidates == 0 || (gates.soaks && self.drained && !all_departed && joined * 10 <= status.released)
+        {
             Step::Finish
-        } else if self.approval == ApprovalState::NotAsked && self.strategy.needs_approval(self.stage) {
+        } else if self.approval == ApprovalState::NotRequested && self.strategy.needs_approval(self.stage) {
             Step::AskApproval
-        } else if has_nobody {
+        } else if all_departed {
             Step::Release(1)
         } else if self.strategy.stages().is_empty() && joined <= self.batch_size {
             Step::Release(candidates)
@@ -336,39 +352,42 @@ impl Rollout {
 
     /// Whether an agent of an earlier stage, to which the gates apply, has run the revision for the long soak.
     fn is_tested(&self, now: UnixMillis) -> bool {
-        let has_passed = |one: &Released| !one.forgiven && one.fault(self.gates(), now).is_none();
-        self.released.values().any(|one| {
-            one.batch < self.stage
-                && one.was_healthy
-                && one.is_settled()
-                && has_passed(one)
-                && !one.departed_within(self.soaks.0)
+        let has_passed = |agent: &Released| !agent.forgiven && agent.fault(self.gates(), now).is_none();
+        self.released.values().any(|agent| {
+            agent.batch < self.stage
+                && agent.was_healthy
+                && agent.is_settled()
+                && has_passed(agent)
+                && !agent.departed_within(self.soaks.0)
         })
     }
 
-    /// The agents that said goodbye within their soak while the revision was untested, in a stable order.
+    /// Returns the agents that disconnected gracefully during their soak while the revision was untested, sorted.
     pub fn departed_untested(&self, now: UnixMillis) -> Vec<InstanceUid> {
         if !self.gates().soaks || self.is_tested(now) {
             return Vec::new();
         }
-        let mut early = self.matching(|one| one.departed_within(self.soaks.0));
+        let mut early = self.matching(|agent| agent.departed_within(self.soaks.0));
         early.sort_unstable();
         early
     }
 
-    /// Whether so many goodbyes are far more than among the other agents: the revision may shut agents down.
-    fn is_exodus(&self, departed: u64) -> bool {
+    /// Whether departures far exceed the background churn, which suggests that the revision shuts agents down.
+    fn is_mass_departure(&self, departed: u64) -> bool {
         let released = self.released.len() as u64;
-        let usual = self.others_departed as f64 / self.record.fleet.saturating_sub(released).max(1) as f64;
-        departed >= EXODUS && departed as f64 / released as f64 > 0.25 + 2.0 * usual
+        let background_rate =
+            self.others_departed as f64 / self.record.fleet.saturating_sub(released).max(1) as f64;
+        departed >= MIN_SUSPICIOUS_DEPARTURES
+            && departed as f64 / released as f64 > 0.25 + 2.0 * background_rate
     }
 
     /// What the current stage waits for; `None` once it has passed.
     fn phase(&self, now: UnixMillis) -> Option<Phase> {
         let gates = self.gates();
-        let open = || self.released.values().filter(|one| !one.forgiven && one.fault(gates, now).is_none());
-        let awaited = open().filter(|one| !one.is_settled() && !one.has_left(gates, now));
-        let recovering = open().filter(|one| !one.departed).filter_map(|one| one.recovers_by(now));
+        let open =
+            || self.released.values().filter(|agent| !agent.forgiven && agent.fault(gates, now).is_none());
+        let awaited = open().filter(|agent| !agent.is_settled() && !agent.has_left(gates, now));
+        let recovering = open().filter(|agent| !agent.departed).filter_map(|agent| agent.recovers_by(now));
         if let Some(due) = awaited.map(Released::due).chain(recovering).min() {
             return Some(Phase::Applying(due));
         }
@@ -376,31 +395,33 @@ impl Rollout {
             ApprovalState::Pending if self.strategy.needs_approval(self.stage) => {
                 return Some(Phase::AwaitingApproval);
             }
-            ApprovalState::NotAsked if gates.soaks => {}
+            ApprovalState::NotRequested if gates.soaks => {}
             _ => return None,
         }
         // Until a stage had an agent that the gates apply to, the revision is untested.
         let soak = if self.is_tested(now) { self.soaks.1 } else { self.soaks.0 };
-        let stage = open().filter(|one| one.batch == self.stage && one.is_settled());
-        let until = stage.map(|one| one.stable_since.unwrap_or(now).after(soak)).max()?;
+        let stage = open().filter(|agent| agent.batch == self.stage && agent.is_settled());
+        let until = stage.map(|agent| agent.stable_since.unwrap_or(now).after(soak)).max()?;
         if now < until {
             return Some(Phase::Soaking(until));
         }
-        // Only doubts from within the soak hold the stage: in a large fleet there is always a newer one.
-        let is_doubtful = |one: &Released| match one.gone {
-            Some(gone) => gone <= until && !(one.departed && now >= one.due()),
-            None if one.degraded_since.is_some_and(|since| since <= until) => true,
+        // Only problems that began during the soak block the stage: a large fleet always has a newer one.
+        let is_unverified = |agent: &Released| match agent.disconnected_at {
+            Some(gone) => gone <= until && !(agent.departed && now >= agent.due()),
+            None if agent.degraded_since.is_some_and(|since| since <= until) => true,
             None => {
-                one.is_measured(gates)
-                    && one.verdict == Verdict::Pending
-                    && one.doubted_since.is_none_or(|since| since <= until)
+                agent.is_measured(gates)
+                    && agent.verdict == Verdict::Pending
+                    && agent.pending_since.is_none_or(|since| since <= until)
             }
         };
-        open().any(|one| one.was_healthy && one.is_settled() && is_doubtful(one)).then_some(Phase::Verifying)
+        open()
+            .any(|agent| agent.was_healthy && agent.is_settled() && is_unverified(agent))
+            .then_some(Phase::Verifying)
     }
 
-    /// Whether somebody of the last batch has applied the revision, or is not waited for.
-    fn last_batch_has_it(&self) -> bool {
+    /// Whether an agent of the last batch has applied the revision or is exempt.
+    fn last_batch_applied(&self) -> bool {
         let last = self.released.values().map(|released| released.batch).max();
         self.released.values().any(|released| Some(released.batch) == last && released.is_settled())
     }

@@ -1,20 +1,20 @@
-//! YAML: what is read, where errors point, and that hostile texts end quickly.
+//! Tests for YAML parsing, error positions and limits on malicious input.
 
 use proptest::prelude::*;
 
 use super::*;
 
-fn tried(text: &str, file: u16) -> Result<Yaml, ParseError> {
+fn try_parse(text: &str, file: u16) -> Result<Yaml, ParseError> {
     parse(text, file, &mut Budget::default())
 }
 
 fn read(text: &str) -> Arc<Node> {
-    tried(text, 0).unwrap_or_else(|error| panic!("{text}: {error}")).root.unwrap()
+    try_parse(text, 0).unwrap_or_else(|error| panic!("{text}: {error}")).root.unwrap()
 }
 
 fn error(text: &str) -> (u32, u32, String) {
-    let ParseError { place, reason } = tried(text, 0).unwrap_err();
-    (place.line, place.column, reason)
+    let ParseError { position, reason } = try_parse(text, 0).unwrap_err();
+    (position.line, position.column, reason)
 }
 
 #[test]
@@ -28,26 +28,26 @@ fn scalars_keep_how_they_were_written() {
     assert_eq!(scalar("b"), ("17".to_owned(), true));
     assert_eq!(scalar("c"), ("x\ny\n".to_owned(), true));
     assert_eq!(scalar("d"), ("1".to_owned(), true));
-    assert!(root.get("e").unwrap().is_nothing());
+    assert!(root.get("e").unwrap().is_null_or_empty());
 }
 
 #[test]
-fn places_count_from_one() {
+fn positions_are_one_based() {
     let root = read("a:\n  - b\n  - ö: c\n");
     let item = &root.get("a").unwrap().items()[1];
-    assert_eq!(item.entries()[0].place, Place { file: 0, line: 3, column: 5 });
-    assert_eq!(item.get("ö").unwrap().place, Place { file: 0, line: 3, column: 8 });
+    assert_eq!(item.entries()[0].position, Position { file: 0, line: 3, column: 5 });
+    assert_eq!(item.get("ö").unwrap().position, Position { file: 0, line: 3, column: 8 });
 }
 
 #[test]
 fn merge_keys_are_followed_and_own_keys_win() {
     let merged = read("x: &x {a: 1, b: 2}\ny: &y {b: 3, c: 4}\nz:\n  <<: [*x, *y]\n  c: 5\n");
-    assert!(merged.get("z").unwrap().same(&read("{a: 1, b: 2, c: 5}")));
+    assert!(merged.get("z").unwrap().is_equivalent(&read("{a: 1, b: 2, c: 5}")));
     assert_eq!(error("a:\n  <<: 1\n"), (2, 7, "\"<<\" takes a map or a list of maps".to_owned()));
 }
 
 #[test]
-fn an_error_has_its_place() {
+fn errors_have_positions() {
     assert_eq!(error("a: 1\nb: 2\na: 3\n"), (3, 1, "duplicate key \"a\"".to_owned()));
     assert_eq!(error("? [a]\n: b\n").2, "a key must be a scalar");
     assert_eq!(error("a: &b\n  c: *b\n").2, "an alias inside of what it stands for");
@@ -59,14 +59,14 @@ fn an_error_has_its_place() {
 
 #[test]
 fn a_second_document_is_noticed_and_checked() {
-    let yaml = tried("a: 1\n---\nb: 2\n", 3).unwrap();
-    assert!(yaml.root.unwrap().same(&read("a: 1")));
-    assert_eq!(yaml.second, Some(Place { file: 3, line: 2, column: 1 }));
-    assert!(tried("a: 1\n---\nb: [\n", 0).is_err());
-    assert!(tried("# nothing\n", 0).unwrap().root.is_none());
+    let yaml = try_parse("a: 1\n---\nb: 2\n", 3).unwrap();
+    assert!(yaml.root.unwrap().is_equivalent(&read("a: 1")));
+    assert_eq!(yaml.second, Some(Position { file: 3, line: 2, column: 1 }));
+    assert!(try_parse("a: 1\n---\nb: [\n", 0).is_err());
+    assert!(try_parse("# nothing\n", 0).unwrap().root.is_none());
 }
 
-/// Every text that is known to make some reader of YAML slow, large, or fall.
+/// Inputs known to make YAML parsers hang, exhaust memory or crash.
 fn hostile() -> Vec<(&'static str, String)> {
     let size = 220 << 10;
     let fill = |piece: &str| piece.repeat(size / piece.len());
@@ -132,18 +132,18 @@ fn hostile() -> Vec<(&'static str, String)> {
     ]
 }
 
-/// No clock here: a reader that is not linear in the text does not come to the end of this test.
+/// No timing assertion: a superlinear parser would not finish this test.
 #[test]
 fn hostile_texts_end_with_an_error_or_few_nodes() {
     for (name, text) in hostile() {
-        match tried(&text, 0) {
+        match try_parse(&text, 0) {
             Ok(Yaml { root, .. }) => assert!(root.is_none_or(|root| root.weight() <= MAX_NODES), "{name}"),
             Err(ParseError { reason, .. }) => assert!(!reason.is_empty(), "{name}"),
         }
     }
 }
 
-/// Pieces of YAML in any order.
+/// Random sequences of YAML fragments.
 fn pieces() -> impl Strategy<Value = String> {
     let piece = prop::sample::select(vec![
         "a",
@@ -197,10 +197,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn any_text_is_a_tree_or_an_error_with_a_place_inside(text in prop_oneof![pieces(), ".{0,60}", "(?s).{0,60}"]) {
-        match tried(&text, 1) {
+    fn any_input_yields_a_tree_or_an_in_range_error(text in prop_oneof![pieces(), ".{0,60}", "(?s).{0,60}"]) {
+        match try_parse(&text, 1) {
             Ok(Yaml { root, .. }) => prop_assert!(root.is_none_or(|root| root.weight() <= MAX_NODES)),
-            Err(ParseError { place, reason }) => {
+            Err(ParseError { position: place, reason }) => {
                 prop_assert!(!reason.is_empty());
                 prop_assert!(place.line as usize <= text.split(['\n', '\r', '\u{85}']).count() + 1, "{:?}", place);
             }

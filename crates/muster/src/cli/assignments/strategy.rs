@@ -1,4 +1,4 @@
-//! The options that say how a rollout proceeds.
+//! Rollout strategy flags.
 
 use api::assignments::RolloutStrategy;
 use clap::Args;

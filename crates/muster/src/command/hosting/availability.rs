@@ -7,23 +7,23 @@ use api::availability::{Drain, DrainItem, DrainRequest, FenceRequest};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{or_dash, parts};
+use super::{or_dash, split_project_name};
 use crate::cli::{Global, HostsDrain, HostsFailover, HostsFence, HostsShow, ServicesShow};
-use crate::command::consent::{agree, agree_as};
+use crate::command::consent::{confirm_changes, confirm_changes_as};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn drain(args: &HostsDrain, global: &Global) -> Result<(), Failure> {
     let timeout = crate::command::rollout::duration("timeout", &args.timeout)?;
     let (client, format) = (client(&args.target.connection, global)?, args.target.output.format);
     let preview = client.drain_status(&args.target.host).await?;
-    let (host, name) = (&preview.host, safe(&preview.host));
+    let (host, name) = (&preview.host, sanitize(&preview.host));
     let rest = if args.stop { "are stopped afterwards" } else { "keep running (--stop stops them)" };
     let plan = format!("Drain host {name}. Replicas that stay {rest}.{}", replicas(&preview));
-    if !agree_as(args.consent, format, &preview, &plan)? {
+    if !confirm_changes_as(args.consent, format, &preview, &plan)? {
         return Ok(());
     }
     let deadline = Instant::now() + timeout;
@@ -45,7 +45,7 @@ pub(super) async fn drain(args: &HostsDrain, global: &Global) -> Result<(), Fail
 }
 
 async fn wait(client: &Client, mut status: Drain, deadline: Instant) -> Result<Drain, Failure> {
-    let (name, mut shown) = (safe(&status.host), String::new());
+    let (name, mut shown) = (sanitize(&status.host), String::new());
     while !status.drained {
         if !matches!(status.mode.as_str(), "draining" | "maintenance") {
             return Err(Failure::new(Kind::Conflict, format!("the drain of {name} was cancelled")));
@@ -62,14 +62,14 @@ async fn wait(client: &Client, mut status: Drain, deadline: Instant) -> Result<D
             output::note(&progress);
             shown = progress;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         status = client.drain_status(&status.host).await?;
     }
     Ok(status)
 }
 
 fn label(item: &DrainItem) -> String {
-    safe(&format!("{}/{}-{}", item.project, item.service, item.number))
+    sanitize(&format!("{}/{}-{}", item.project, item.service, item.number))
 }
 
 fn replicas(drain: &Drain) -> String {
@@ -78,14 +78,14 @@ fn replicas(drain: &Drain) -> String {
     }
     let row = |it: &DrainItem| {
         let state = if it.running { "running" } else { "stopped" };
-        vec![label(it), state.to_owned(), safe(&it.action), or_dash(it.reason.as_deref())]
+        vec![label(it), state.to_owned(), sanitize(&it.action), or_dash(it.reason.as_deref())]
     };
     format!("\n\n{}", output::table(&["replica", "state", "action", "reason"], drain.items.iter().map(row)))
 }
 
 pub(super) async fn undrain(args: &HostsShow, global: &Global) -> Result<(), Failure> {
     let status = client(&args.connection, global)?.undrain_host(&args.host).await?;
-    let text = || format!("host/{} accepts replicas again", safe(&status.host));
+    let text = || format!("host/{} accepts replicas again", sanitize(&status.host));
     output::value(args.output.format, &status, text, || vec![status.host.clone()])
 }
 
@@ -101,11 +101,11 @@ pub(super) async fn failover(args: &HostsFailover, global: &Global) -> Result<()
         }
         let rows = status.hosts.iter().map(|it| {
             let at = it.failover_at.as_deref().and_then(countdown);
-            vec![safe(&it.name), safe(&it.state), or_dash(at.as_deref())]
+            vec![sanitize(&it.name), sanitize(&it.state), or_dash(at.as_deref())]
         });
         let mut text = output::table(&["host", "state", "failover in"], rows);
-        if let Some(left) = status.held_until.as_deref().and_then(countdown) {
-            text += &format!("\n\nMany hosts are silent, so rescheduling is on hold for {left}.");
+        if let Some(remaining) = status.held_until.as_deref().and_then(countdown) {
+            text += &format!("\n\nMany hosts are silent, so rescheduling is on hold for {remaining}.");
             text += "\nIf they are really down: muster hosts failover HOST...";
         }
         text
@@ -116,44 +116,50 @@ pub(super) async fn failover(args: &HostsFailover, global: &Global) -> Result<()
 }
 
 fn countdown(until: &str) -> Option<String> {
-    let left = OffsetDateTime::parse(until, &Rfc3339).ok()? - OffsetDateTime::now_utc();
-    Some(format!("{} s", left.whole_seconds().max(0)))
+    let remaining = OffsetDateTime::parse(until, &Rfc3339).ok()? - OffsetDateTime::now_utc();
+    Some(format!("{} s", remaining.whole_seconds().max(0)))
 }
 
 pub(super) async fn fence(args: &HostsFence, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let mut there = client.drain_status(&args.host).await?;
-    there.items.retain(|it| args.project.as_ref().is_none_or(|project| *project == it.project));
-    let name = safe(&there.host);
+    let mut preview = client.drain_status(&args.host).await?;
+    preview.items.retain(|it| args.project.as_ref().is_none_or(|project| *project == it.project));
+    let name = sanitize(&preview.host);
     let data = match args.empty_volumes {
         true => "Services with data start with EMPTY volumes; the old data stays on the host.",
         false => "Services with data stay stranded (--empty-volumes moves them without their data).",
     };
-    let rows = there.items.iter().map(|it| vec![label(it), or_dash(it.reason.as_deref())]);
+    let rows = preview.items.iter().map(|it| vec![label(it), or_dash(it.reason.as_deref())]);
     let plan = format!(
         "Declare host {name} dead, cordon it, and start its replicas elsewhere.\n{data}\n\
          Make sure that it is powered off: otherwise its singletons run twice until it reconnects.\n\
          So they do if it boots again, unless they set x-muster.wait_for_server.\n\n{}",
         output::table(&["replica", "stranded because"], rows)
     );
-    if agree(args.consent, &plan)? {
+    if confirm_changes(args.consent, &plan)? {
         let request = FenceRequest { project: args.project.clone(), empty_volumes: args.empty_volumes };
-        client.fence_host(&there.host, &request).await?;
+        client.fence_host(&preview.host, &request).await?;
         output::line(&format!("host/{name} fenced; follow its replicas with muster ps --watch"))?;
     }
     Ok(())
 }
 
 pub(super) async fn placement(args: &ServicesShow, global: &Global) -> Result<(), Failure> {
-    let (project, name) = parts(&args.service, "service")?;
+    let (project, name) = split_project_name(&args.service, "service")?;
     let placement = client(&args.connection, global)?.placement(project, name).await?;
     let text = || {
         let rows = placement.replicas.iter().map(|it| {
-            let moves = it.pinned_by.as_ref().map_or_else(|| "yes".to_owned(), |why| format!("no: {why}"));
-            vec![it.number.to_string(), safe(&it.host), safe(&it.reason), safe(&moves)]
+            let moves =
+                it.pinned_by.as_ref().map_or_else(|| "yes".to_owned(), |reason| format!("no: {reason}"));
+            vec![it.number.to_string(), sanitize(&it.host), sanitize(&it.reason), sanitize(&moves)]
         });
         let mut text = output::table(&["replica", "host", "reason", "fails over"], rows);
-        text.extend(placement.refusals.iter().map(|(host, why)| format!("\n{} {}", safe(host), safe(why))));
+        text.extend(
+            placement
+                .refusals
+                .iter()
+                .map(|(host, reason)| format!("\n{} {}", sanitize(host), sanitize(reason))),
+        );
         text
     };
     output::value(args.output.format, &placement, text, || {

@@ -10,7 +10,7 @@ use crate::cli::Global;
 use crate::cli::builds::{BuildsArgs, BuildsVerb};
 use crate::command::runtime;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Lists, shows, follows and cancels builds.
 pub(crate) fn builds(args: BuildsArgs, global: &Global) -> Result<(), Failure> {
@@ -37,10 +37,10 @@ pub(super) async fn build_images(
         _ => "Nothing was deployed. Other builds continue, and the next deployment uses them.",
     };
     let followed = builds.iter().filter(|it| it.state != "succeeded").map(async |build| {
-        let (service, host) = (safe(&build.service), safe(build.host.as_deref().unwrap_or_default()));
+        let (service, host) = (sanitize(&build.service), sanitize(build.host.as_deref().unwrap_or_default()));
         output::note(&format!("building {service} on {host} ({})", build.id));
         let prefix = format!("{service} | ");
-        let followed = tasks::follow_as(client, &build.id, &prefix);
+        let followed = tasks::follow_with_prefix(client, &build.id, &prefix);
         let ended =
             tokio::time::timeout(timeout.unwrap_or(Duration::MAX), followed).await.map_err(|_| {
                 Failure::new(Kind::TimedOut, format!("the build of {service} has not finished")).hint(

@@ -1,4 +1,4 @@
-//! `muster deploy`, `adopt` and `diff`: what Compose files would do, and doing it.
+//! `muster deploy`, `adopt` and `diff`: plan and deploy Compose files.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use api::{Client, ClientError};
 use bundle::Blobs;
 
 use super::{builds, deployments, limit, timeout, uploads};
-use crate::cli::{AdoptArgs, Attending, ComposeArgs, Consent, DeployArgs, DiffArgs, Format, Global};
-use crate::command::consent::agree_as;
+use crate::cli::{AdoptArgs, ComposeArgs, Consent, DeployArgs, DeployWaitArgs, DiffArgs, Format, Global};
+use crate::command::consent::confirm_changes_as;
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Deploys Compose files.
 pub(crate) fn deploy(args: DeployArgs, global: &Global) -> Result<(), Failure> {
@@ -25,11 +25,13 @@ pub(crate) fn adopt(args: AdoptArgs, global: &Global) -> Result<(), Failure> {
     let AdoptArgs { host, compose_project, directory, mut deploy } = args;
     deploy.compose.project.get_or_insert_with(|| compose_project.clone());
     let mut adopt = Adopt::default();
-    (adopt.host, adopt.project, adopt.directory) = (host, compose_project, directory);
+    adopt.host = host;
+    adopt.project = compose_project;
+    adopt.directory = directory;
     runtime()?.block_on(deploy_files(deploy, Some(adopt), global))
 }
 
-/// Shows what deploying them would do.
+/// Shows the plan for Compose files.
 pub(crate) fn diff(args: DiffArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(plan_files(&args, global))
 }
@@ -39,58 +41,62 @@ async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -
     let client = client(&args.connection, global)?;
     let (project, mut deploy, blobs) = request(&client, &args.compose, adopt).await?;
     deploy.message = args.message.unwrap_or_default();
-    carry_out(&client, &project, (deploy, blobs), args.consent, &args.attending, args.output.format).await
+    plan_and_deploy(&client, &project, (deploy, blobs), args.consent, &args.attending, args.output.format)
+        .await
 }
 
-/// Plans a request, asks for consent, uploads and builds what it needs, and follows its deployment.
-pub(super) async fn carry_out(
+/// Plans a request, asks for confirmation, uploads and builds what it needs, and follows its deployment.
+pub(super) async fn plan_and_deploy(
     client: &Client,
     project: &str,
     (mut deploy, blobs): (DeployRequest, Blobs),
     consent: Consent,
-    attending: &Attending,
+    wait_args: &DeployWaitArgs,
     format: Format,
 ) -> Result<(), Failure> {
-    let (mut limit, timeout) = (limit(attending)?, timeout(attending)?);
-    let plan = planned(client, project, &deploy).await?;
+    let (mut limit, timeout) = (limit(wait_args)?, timeout(wait_args)?);
+    let plan = fetch_plan(client, project, &deploy).await?;
     if !plan.refusals.is_empty() {
         if consent.dry_run {
             show(format, &plan)?;
         }
-        return Err(refused(&plan));
+        return Err(refusal_failure(&plan));
     }
     if plan.services.iter().all(|service| service.change == "unchanged") && !consent.dry_run {
         require_working(client, project).await?;
     }
-    if !agree_as(consent, format, &plan, &text(&plan))? {
+    if !confirm_changes_as(consent, format, &plan, &text(&plan))? {
         return Ok(());
     }
     if consent.yes {
-        plan.destructive.iter().for_each(|line| output::note(&format!("! {}", safe(line))));
+        plan.destructive.iter().for_each(|line| output::note(&format!("! {}", sanitize(line))));
     }
     let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
     if !is_unchanged {
         uploads::send(client, blobs).await?;
     }
     if (deploy.build.is_some() || deploy.redeploy.is_some()) && !is_unchanged {
-        let began = std::time::Instant::now();
+        let build_started = std::time::Instant::now();
         builds::build_images(client, project, &mut deploy, timeout).await?;
-        limit = limit.map(|limit| timeout.map_or(limit, |it| it.saturating_sub(began.elapsed())));
+        limit = limit.map(|limit| timeout.map_or(limit, |it| it.saturating_sub(build_started.elapsed())));
     }
     if deploy.adopt.is_some() {
-        output::note(&format!("After the adoption, deploy with: muster deploy --project {}", safe(project)));
+        output::note(&format!(
+            "After the adoption, deploy with: muster deploy --project {}",
+            sanitize(project)
+        ));
     }
-    let begun = client.deploy_request(project, &deploy).await.map_err(of_files)?;
-    let nothing = format!("project/{} is up to date: nothing to do", safe(project));
-    deployments::finish(client, format, begun, &nothing, limit).await
+    let started = client.deploy_request(project, &deploy).await.map_err(server_failure)?;
+    let unchanged_message = format!("project/{} is up to date: nothing to do", sanitize(project));
+    deployments::finish(client, format, started, &unchanged_message, limit).await
 }
 
 async fn plan_files(args: &DiffArgs, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let (project, deploy, _) = request(&client, &args.compose, None).await?;
-    let plan = planned(&client, &project, &deploy).await?;
+    let plan = fetch_plan(&client, &project, &deploy).await?;
     show(args.output.format, &plan)?;
-    if plan.refusals.is_empty() { Ok(()) } else { Err(refused(&plan)) }
+    if plan.refusals.is_empty() { Ok(()) } else { Err(refusal_failure(&plan)) }
 }
 
 /// The project's name, the request, and the blobs that it refers to.
@@ -101,7 +107,7 @@ async fn request(
 ) -> Result<(String, DeployRequest, Blobs), Failure> {
     let ComposeArgs { files, project, env_file, profile, no_upload, build, no_build, .. } = args.clone();
     let options = bundle::Options { files, project, env_file, profile, no_upload, build, no_build };
-    let origin = bundle::Origin::Local(|text| output::warning(&safe(text)));
+    let origin = bundle::Origin::Local(|text| output::warning(&sanitize(text)));
     let opened = bundle::Project::open(&origin, Path::new("."), &options)?;
     // A new project and an older server have none. Any other error recurs with the plan, after those in the files.
     let stored = match opened.name() {
@@ -111,28 +117,31 @@ async fn request(
     let sources = opened.read(stored.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())?;
     let project = sources.project.clone();
     // Absent for a new project, and on a server that predates adoption.
-    let known = match sources.binds.is_empty() || adopt.is_some() {
+    let adoption = match sources.binds.is_empty() || adopt.is_some() {
         true => None,
         false => super::optional(client.adoption(&project).await)?,
     };
-    let in_place = match &known {
+    let in_place = match &adoption {
         _ if adopt.is_some() => sources.binds.iter().cloned().collect(),
-        Some(known) => sources.in_place(&known.paths),
+        Some(adoption) => sources.in_place(&adoption.paths),
         None => Vec::new(),
     };
-    if let Some(host) = known.as_ref().and_then(|it| it.host.as_ref()).filter(|_| !in_place.is_empty()) {
-        output::note(&safe(&format!(
+    if let Some(host) = adoption.as_ref().and_then(|it| it.host.as_ref()).filter(|_| !in_place.is_empty()) {
+        output::note(&sanitize(&format!(
             "Not uploaded, because {host} uses them in place: {}",
             in_place.join(", ")
         )));
     }
     let (mut request, blobs) = sources.pack(&origin, &options, &in_place)?;
-    if known.is_none() {
+    if adoption.is_none() {
         request.upload_files.clear();
     }
-    (request.adopt, request.force, request.allow_host_access) = (adopt, args.force, args.allow_host_access);
+    request.adopt = adopt;
+    request.force = args.force;
+    request.allow_host_access = args.allow_host_access;
     if let Some(inputs) = &mut request.build {
-        (inputs.no_cache, inputs.pull) = (args.no_cache, args.pull);
+        inputs.no_cache = args.no_cache;
+        inputs.pull = args.pull;
     }
     Ok((project, request, blobs))
 }
@@ -141,8 +150,10 @@ async fn request(
 impl From<bundle::Error> for Failure {
     fn from(error: bundle::Error) -> Self {
         if !error.problems.is_empty() {
-            error.problems.iter().for_each(|problem| output::note(&safe(&problem.to_string())));
-            return wrong(error.problems.iter().filter(|it| it.severity == compose::Severity::Error).count());
+            error.problems.iter().for_each(|problem| output::note(&sanitize(&problem.to_string())));
+            return compose_failure(
+                error.problems.iter().filter(|it| it.severity == compose::Severity::Error).count(),
+            );
         }
         let kind = match error.kind {
             bundle::Kind::Usage => Kind::Usage,
@@ -153,17 +164,17 @@ impl From<bundle::Error> for Failure {
         error
             .hint
             .iter()
-            .fold(Self::new(kind, safe(&error.message)), |failure, hint| failure.hint(safe(hint)))
+            .fold(Self::new(kind, sanitize(&error.message)), |failure, hint| failure.hint(sanitize(hint)))
     }
 }
 
-/// The failure after problems that were told.
-fn wrong(count: usize) -> Failure {
-    let errors = super::counted(count, "error", "errors");
+/// The failure to return once the problems have been printed.
+fn compose_failure(count: usize) -> Failure {
+    let errors = super::pluralize(count, "error", "errors");
     Failure::new(Kind::Content, format!("the Compose files have {errors}: nothing was changed"))
 }
 
-/// Unchanged files are no success while a service of theirs is down.
+/// Fails if a service is down, so that deploying unchanged files does not report success.
 async fn require_working(client: &Client, project: &str) -> Result<(), Failure> {
     let services = client.project(project).await?.services;
     let down = services.iter().filter(|it| matches!(it.state.as_str(), "failed" | "stranded"));
@@ -173,26 +184,26 @@ async fn require_working(client: &Client, project: &str) -> Result<(), Failure> 
     }
     Err(Failure::new(
         Kind::Conflict,
-        safe(&format!("project/{project} is unchanged, but {}", down.join(", "))),
+        sanitize(&format!("project/{project} is unchanged, but {}", down.join(", "))),
     )
-    .hint(safe(&format!("See why with muster projects show {project}. --force replaces the replicas."))))
+    .hint(sanitize(&format!("See why with muster projects show {project}. --force replaces the replicas."))))
 }
 
-/// The server's plan; its warnings are told beside it.
-async fn planned(client: &Client, project: &str, deploy: &DeployRequest) -> Result<Plan, Failure> {
-    let plan = client.deploy_plan(project, deploy).await.map_err(of_files)?;
+/// Fetches the server's plan and prints its warnings.
+async fn fetch_plan(client: &Client, project: &str, deploy: &DeployRequest) -> Result<Plan, Failure> {
+    let plan = client.deploy_plan(project, deploy).await.map_err(server_failure)?;
     plan.warnings.iter().for_each(|warning| {
-        // Those about a place in a file have the word already.
+        // Warnings with a file location already contain the word "warning".
         match warning.contains(": warning: ") {
-            true => output::note(&safe(warning)),
-            false => output::warning(&safe(warning)),
+            true => output::note(&sanitize(warning)),
+            false => output::warning(&sanitize(warning)),
         }
     });
     Ok(plan)
 }
 
 fn show(format: Format, plan: &Plan) -> Result<(), Failure> {
-    // What is refused as a whole has no plan to show.
+    // A request that is rejected outright has no plan to show.
     if format == Format::Table && plan.text.is_empty() && !plan.refusals.is_empty() {
         return Ok(());
     }
@@ -201,30 +212,33 @@ fn show(format: Format, plan: &Plan) -> Result<(), Failure> {
 }
 
 fn text(plan: &Plan) -> String {
-    let is_nothing = plan.services.iter().all(|service| service.change == "unchanged");
-    if is_nothing && plan.refusals.is_empty() {
-        return format!("project/{} is up to date: nothing to do", safe(&plan.project));
+    let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
+    if is_unchanged && plan.refusals.is_empty() {
+        return format!("project/{} is up to date: nothing to do", sanitize(&plan.project));
     }
-    let head = format!("project/{}:", safe(&plan.project));
-    let lines = plan.text.iter().map(|line| format!("  {}", safe(line)));
+    let head = format!("project/{}:", sanitize(&plan.project));
+    let lines = plan.text.iter().map(|line| format!("  {}", sanitize(line)));
     std::iter::once(head).chain(lines).collect::<Vec<_>>().join("\n")
 }
 
-fn refused(plan: &Plan) -> Failure {
-    let reasons: Vec<_> =
-        plan.refusals.iter().map(|reason| reason.lines().map(safe).collect::<Vec<_>>().join("\n")).collect();
+fn refusal_failure(plan: &Plan) -> Failure {
+    let reasons: Vec<_> = plan
+        .refusals
+        .iter()
+        .map(|reason| reason.lines().map(sanitize).collect::<Vec<_>>().join("\n"))
+        .collect();
     Failure::new(
         Kind::Conflict,
-        format!("{} cannot be deployed: {}", safe(&plan.project), reasons.join("; ")),
+        format!("{} cannot be deployed: {}", sanitize(&plan.project), reasons.join("; ")),
     )
 }
 
-/// What a server finds in files that are right here: it is newer, or older.
-fn of_files(error: ClientError) -> Failure {
+/// Prints the server's problems with files that passed local validation, which happens when the versions differ.
+fn server_failure(error: ClientError) -> Failure {
     match &error {
         ClientError::Problem(problem) if !problem.problems.is_empty() => {
             problem.problems.iter().for_each(|one| output::note(&output::problem(one)));
-            wrong(problem.problems.iter().filter(|one| one.severity == "error").count())
+            compose_failure(problem.problems.iter().filter(|one| one.severity == "error").count())
         }
         _ => error.into(),
     }

@@ -1,4 +1,4 @@
-//! `muster deployments`, and following a deployment to its end.
+//! `muster deployments`, and waiting for a deployment to finish.
 
 use std::time::Duration;
 
@@ -7,19 +7,18 @@ use api::services::canary::{CanaryStage, ReleaseTraffic};
 use api::services::{DeployedService, Deployment};
 use tokio::time::Instant;
 
-use super::{or_dash, page, watched};
+use super::{key_value_lines, or_dash, print_or_watch};
 use crate::cli::{
     DeploymentsAbort, DeploymentsArgs, DeploymentsList, DeploymentsShow, DeploymentsVerb, Format, Global,
 };
-use crate::command::consent::agree;
-use crate::command::progress::Shown;
+use crate::command::consent::confirm_changes;
+use crate::command::progress::ProgressDisplay;
 use crate::command::{rollout, runtime};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// How often a deployment is looked at.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Lists, shows and stops deployments.
 pub(crate) fn deployments(args: DeploymentsArgs, global: &Global) -> Result<(), Failure> {
@@ -34,7 +33,7 @@ pub(crate) fn deployments(args: DeploymentsArgs, global: &Global) -> Result<(), 
 
 async fn list(args: &DeploymentsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    watched(&client, args.watch, async || {
+    print_or_watch(&client, args.watch, async || {
         let list = client.deployments(args.project.as_deref(), Some(args.limit)).await?;
         let table = || {
             if list.items.is_empty() {
@@ -50,15 +49,15 @@ async fn list(args: &DeploymentsList, global: &Global) -> Result<(), Failure> {
 }
 
 fn row(one: &Deployment) -> Vec<String> {
-    let services: Vec<_> = one.services.iter().map(|service| safe(&service.name)).collect();
+    let services: Vec<_> = one.services.iter().map(|service| sanitize(&service.name)).collect();
     vec![
         one.id.clone(),
-        safe(&one.project),
+        sanitize(&one.project),
         one.state.clone(),
         services.join(", "),
-        safe(&one.created_by),
+        sanitize(&one.created_by),
         one.created_at.clone(),
-        safe(&one.message),
+        sanitize(&one.message),
     ]
 }
 
@@ -66,30 +65,30 @@ async fn show(args: &DeploymentsShow, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let limit = rollout::duration("timeout", &args.timeout)?;
     let one = client.deployment(&args.id).await?;
-    let (one, end) = match args.wait {
-        true => until_over(&client, one, Instant::now() + limit).await?,
+    let (one, result) = match args.wait {
+        true => wait_for_deployment(&client, one, Instant::now() + limit).await?,
         false => (one, Ok(())),
     };
     // An older server has no such route.
     let stages = client.canary_stages(&one.id).await.unwrap_or_default().items;
     output::value(args.output.format, &one, || details(&one) + &canary(&stages), || vec![one.id.clone()])?;
-    end
+    result
 }
 
 fn details(one: &Deployment) -> String {
     let mut lines = vec![
         ("deployment", one.id.clone()),
-        ("project", safe(&one.project)),
+        ("project", sanitize(&one.project)),
         ("state", one.state.clone()),
-        ("by", safe(&one.created_by)),
-        ("message", safe(&one.message)),
+        ("by", sanitize(&one.created_by)),
+        ("message", sanitize(&one.message)),
         ("begun", one.created_at.clone()),
         ("finished", or_dash(one.finished_at.as_deref())),
     ];
     let reason = one.reason.as_deref().map(indented);
     lines.extend(reason.map(|reason| ("reason", reason)));
     let services = one.services.iter().map(|service| format!("\n  {}", service_line(service, &one.state)));
-    page(&lines) + "\n\nservices" + &services.collect::<String>()
+    key_value_lines(&lines) + "\n\nservices" + &services.collect::<String>()
 }
 
 fn canary(stages: &[CanaryStage]) -> String {
@@ -103,9 +102,9 @@ fn canary(stages: &[CanaryStage]) -> String {
     };
     let rows = stages.iter().map(|it| {
         vec![
-            safe(&it.service),
+            sanitize(&it.service),
             format!("{}%", it.percent),
-            safe(&it.state),
+            sanitize(&it.state),
             traffic(&it.new),
             traffic(&it.old),
         ]
@@ -118,13 +117,13 @@ async fn approve(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure
     let stages = canary(&client.canary_stages(&args.id).await?.items);
     let plan = format!(
         "Approve deployment {}: each waiting canary gets its next share of requests.{stages}",
-        safe(&args.id)
+        sanitize(&args.id)
     );
-    if !agree(args.consent, &plan)? {
+    if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
     let one = client.approve_deployment(&args.id).await?;
-    output::value(args.output.format, &one, || sentence(&one), || vec![one.id.clone()])
+    output::value(args.output.format, &one, || status_line(&one), || vec![one.id.clone()])
 }
 
 async fn abort(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> {
@@ -138,112 +137,113 @@ async fn abort(args: &DeploymentsAbort, global: &Global) -> Result<(), Failure> 
     let plan = format!(
         "Abort deployment {}: the services of {} roll back to their previous releases.",
         one.id,
-        safe(&one.project)
+        sanitize(&one.project)
     );
-    if !agree(args.consent, &plan)? {
+    if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
     let one = client.abort_deployment(&one.id).await?;
-    output::value(args.output.format, &one, || sentence(&one), || vec![one.id.clone()])
+    output::value(args.output.format, &one, || status_line(&one), || vec![one.id.clone()])
 }
 
-/// Ends a command that may have begun a deployment: waits for its end if that was asked for, prints how it is then.
-/// Exit code 1 when it went back, 5 when another one took its place, 6 when the time is over.
+/// Finishes a command that may have started a deployment: waits for it if requested, then prints its state. The exit
+/// code is 1 on rollback, 5 if it was superseded and 6 on timeout.
 pub(super) async fn finish(
     client: &Client,
     format: Format,
-    begun: Option<Deployment>,
-    nothing: &str,
+    started: Option<Deployment>,
+    unchanged_message: &str,
     limit: Option<Duration>,
 ) -> Result<(), Failure> {
-    let Some(one) = begun else {
-        return output::value(format, &None::<Deployment>, || nothing.to_owned(), Vec::new);
+    let Some(one) = started else {
+        return output::value(format, &None::<Deployment>, || unchanged_message.to_owned(), Vec::new);
     };
-    let (one, end) = match limit {
-        Some(limit) => until_over(client, one, Instant::now() + limit).await?,
+    let (one, result) = match limit {
+        Some(limit) => wait_for_deployment(client, one, Instant::now() + limit).await?,
         None => (one, Ok(())),
     };
-    output::value(format, &one, || sentence(&one), || vec![one.id.clone()])?;
-    end
+    output::value(format, &one, || status_line(&one), || vec![one.id.clone()])?;
+    result
 }
 
-/// Looks until a deployment is over or the time is; how it was seen last, and how that ends the command.
-pub(super) async fn until_over(
+/// Polls until the deployment finishes or the deadline passes. Returns its last state and the command's result.
+pub(super) async fn wait_for_deployment(
     client: &Client,
     mut one: Deployment,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<(Deployment, Result<(), Failure>), Failure> {
-    let mut shown = Shown::new();
+    let mut shown = ProgressDisplay::new();
     shown.show_all(&progress(&one));
     loop {
-        if let Some(end) = ended(&one) {
-            return Ok((one, end));
+        if let Some(result) = final_result(&one) {
+            return Ok((one, result));
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             let waits: Vec<_> = one
                 .services
                 .iter()
                 .filter_map(|service| {
-                    service
-                        .waits_for
-                        .as_ref()
-                        .map(|what| format!("{} is waiting for {}", safe(&service.name), safe(what)))
+                    service.waits_for.as_ref().map(|condition| {
+                        format!("{} is waiting for {}", sanitize(&service.name), sanitize(condition))
+                    })
                 })
                 .collect();
-            let why = if waits.is_empty() { one.state.clone() } else { waits.join("; ") };
+            let detail = if waits.is_empty() { one.state.clone() } else { waits.join("; ") };
             let failure =
-                Failure::new(Kind::TimedOut, format!("deployment {} has not finished: {why}", one.id));
+                Failure::new(Kind::TimedOut, format!("deployment {} has not finished: {detail}", one.id));
             let hint = format!("It continues in the background: muster deployments show {} --wait", one.id);
             return Ok((one, Err(failure.hint(hint))));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         match client.deployment(&one.id).await {
-            Ok(now) => {
-                one = now;
+            Ok(latest) => {
+                one = latest;
                 shown.show_all(&progress(&one));
             }
-            // A server that is being restarted comes back, and the deployment with it.
-            Err(error) if error.is_outage() => shown.away(&error.to_string()),
+            // The deployment resumes after a server restart, so keep polling.
+            Err(error) if error.is_outage() => shown.show_outage(&error.to_string()),
             Err(error) => return Err(error.into()),
         }
     }
 }
 
-/// How a deployment that is over ends a command; `None`: it goes on.
-fn ended(one: &Deployment) -> Option<Result<(), Failure>> {
+/// The command's result for a finished deployment; `None` while it is running.
+fn final_result(one: &Deployment) -> Option<Result<(), Failure>> {
     let failed = |kind, text: String| Some(Err(Failure::new(kind, text)));
     match one.state.as_str() {
         "done" => Some(Ok(())),
         "rolled back" => {
-            let why = one.reason.as_deref().map_or_else(|| "unknown reason".to_owned(), indented);
-            failed(Kind::Failed, format!("deployment {} was rolled back: {why}", one.id))
+            let detail = one.reason.as_deref().map_or_else(|| "unknown reason".to_owned(), indented);
+            failed(Kind::Failed, format!("deployment {} was rolled back: {detail}", one.id))
         }
         "superseded" => {
-            failed(Kind::Partly, format!("deployment {} was superseded by another deployment", one.id))
+            failed(Kind::Partial, format!("deployment {} was superseded by another deployment", one.id))
         }
         _ => None,
     }
 }
 
 fn progress(one: &Deployment) -> Vec<String> {
-    let head = format!("deployment/{} of {}: {}", one.id, safe(&one.project), one.state);
+    let head = format!("deployment/{} of {}: {}", one.id, sanitize(&one.project), one.state);
     let lines = one.services.iter().map(|service| format!("  {}", service_line(service, &one.state)));
     std::iter::once(head).chain(lines).collect()
 }
 
-/// How far a service is, in one line, in a deployment of this state.
+/// One line of progress for a service, given the deployment's state.
 fn service_line(service: &DeployedService, deployment: &str) -> String {
     let DeployedService { name, from, to, state, reason, waits_for, ready, wanted, old_ready } = service;
-    // Nothing waits in a deployment that is over.
-    let left = match deployment {
+    // No service is waiting in a finished deployment.
+    let final_state = match deployment {
         "rolled back" if state == "done" => Some("rolled back"),
         "rolled back" => Some("unchanged"),
         "superseded" => Some("superseded"),
         _ => None,
     };
-    if let Some(left) = left.filter(|left| state == "waiting" || *left == "rolled back") {
+    if let Some(final_state) =
+        final_state.filter(|final_state| state == "waiting" || *final_state == "rolled back")
+    {
         let release = from.map_or_else(|| "not deployed".to_owned(), |from| format!("release {from}"));
-        return format!("{}: {left}, {release}", safe(name));
+        return format!("{}: {final_state}, {release}", sanitize(name));
     }
     let releases = match (from, to) {
         (Some(from), Some(to)) if from == to => format!("release {to}"),
@@ -260,28 +260,28 @@ fn service_line(service: &DeployedService, deployment: &str) -> String {
         (_, Some(_)) => format!(", {ready} of {wanted} ready"),
         (_, None) => String::new(),
     };
-    let why = match (reason, waits_for) {
-        (Some(reason), _) => format!(": {}", safe(reason.lines().next().unwrap_or_default())),
-        (None, Some(what)) => format!(", waiting for {}", safe(what)),
+    let detail = match (reason, waits_for) {
+        (Some(reason), _) => format!(": {}", sanitize(reason.lines().next().unwrap_or_default())),
+        (None, Some(condition)) => format!(", waiting for {}", sanitize(condition)),
         (None, None) => String::new(),
     };
-    format!("{}: {state}, {releases}{counts}{why}", safe(name))
+    format!("{}: {state}, {releases}{counts}{detail}", sanitize(name))
 }
 
-fn sentence(one: &Deployment) -> String {
-    format!("deployment/{} of {} is {}", one.id, safe(&one.project), one.state)
+fn status_line(one: &Deployment) -> String {
+    format!("deployment/{} of {} is {}", one.id, sanitize(&one.project), one.state)
 }
 
-/// A reason with the lines that a container printed last below it.
+/// Sanitises a multi-line reason, which may end with the container's last log lines.
 fn indented(reason: &str) -> String {
-    reason.lines().map(safe).collect::<Vec<_>>().join("\n")
+    reason.lines().map(sanitize).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn one(state: &str) -> Deployment {
+    fn deployment(state: &str) -> Deployment {
         Deployment {
             id: "7".to_owned(),
             project: "shop".to_owned(),
@@ -296,18 +296,18 @@ mod tests {
     }
 
     #[test]
-    fn a_deployment_that_is_over_says_how_and_why() {
-        assert_eq!(ended(&one("running")), None);
-        assert_eq!(ended(&one("rolling back")), None);
-        assert_eq!(ended(&one("done")), Some(Ok(())));
+    fn finished_deployment_reports_its_outcome_and_reason() {
+        assert_eq!(final_result(&deployment("running")), None);
+        assert_eq!(final_result(&deployment("rolling back")), None);
+        assert_eq!(final_result(&deployment("done")), Some(Ok(())));
         let text = "deployment 7 was rolled back: web: it exited with code 1\n  no \u{fffd}database";
-        assert_eq!(ended(&one("rolled back")), Some(Err(Failure::new(Kind::Failed, text))));
+        assert_eq!(final_result(&deployment("rolled back")), Some(Err(Failure::new(Kind::Failed, text))));
         let text = "deployment 7 was superseded by another deployment";
-        assert_eq!(ended(&one("superseded")), Some(Err(Failure::new(Kind::Partly, text))));
+        assert_eq!(final_result(&deployment("superseded")), Some(Err(Failure::new(Kind::Partial, text))));
     }
 
     #[test]
-    fn a_line_says_what_a_service_waits_for_or_why_it_failed() {
+    fn service_line_shows_what_it_waits_for_or_why_it_failed() {
         let service = DeployedService {
             name: "web".to_owned(),
             from: Some(3),
@@ -324,13 +324,13 @@ mod tests {
             service_line(&service),
             "web: waiting, release 3 to 4, 1 of 2 ready, waiting for the health of web-1"
         );
-        let still = DeployedService { old_ready: 1, ready: 0, waits_for: None, ..service.clone() };
+        let serving = DeployedService { old_ready: 1, ready: 0, waits_for: None, ..service.clone() };
         assert_eq!(
-            service_line(&still),
+            service_line(&serving),
             "web: waiting, release 3 to 4, old release 3 serving, 0 of 2 new ready"
         );
-        assert_eq!(super::service_line(&still, "rolled back"), "web: unchanged, release 3");
-        let new = DeployedService { from: None, ..still };
+        assert_eq!(super::service_line(&serving, "rolled back"), "web: unchanged, release 3");
+        let new = DeployedService { from: None, ..serving };
         assert_eq!(super::service_line(&new, "superseded"), "web: superseded, not deployed");
         let failed = DeployedService {
             state: "failed".to_owned(),
@@ -338,11 +338,11 @@ mod tests {
             ..service.clone()
         };
         assert_eq!(service_line(&failed), "web: failed, release 3 to 4, 1 of 2 ready: no image");
-        let gone = DeployedService { to: None, waits_for: None, ..service };
-        assert_eq!(service_line(&gone), "web: waiting, release 3 is removed");
-        let undone = DeployedService { state: "done".to_owned(), ..gone.clone() };
+        let removed = DeployedService { to: None, waits_for: None, ..service };
+        assert_eq!(service_line(&removed), "web: waiting, release 3 is removed");
+        let undone = DeployedService { state: "done".to_owned(), ..removed.clone() };
         assert_eq!(super::service_line(&undone, "rolled back"), "web: rolled back, release 3");
-        let done = DeployedService { state: "done".to_owned(), from: None, ..gone };
+        let done = DeployedService { state: "done".to_owned(), from: None, ..removed };
         assert_eq!(service_line(&done), "web: done, removed");
     }
 }

@@ -5,15 +5,15 @@ pub(super) mod rules;
 use api::Client;
 use api::ingress::{Domain, NewDomain, NewDomainWithRules};
 
-use super::{or_dash, parts};
+use super::{or_dash, split_project_name};
 use crate::cli::ingress::{DomainsAdd, DomainsArgs, DomainsVerb, Listing};
 use crate::cli::{Consent, Global};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::rollout::duration;
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(crate) fn domains(args: DomainsArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(async {
@@ -48,11 +48,11 @@ fn table(domains: &[Domain]) -> String {
     }
     let row = |it: &Domain| {
         vec![
-            safe(&it.url),
-            safe(&format!("{}/{}:{}", it.project, it.service, it.port)),
+            sanitize(&it.url),
+            sanitize(&format!("{}/{}:{}", it.project, it.service, it.port)),
             it.backends.to_string(),
-            safe(&it.source),
-            safe(&it.certificate_state),
+            sanitize(&it.source),
+            sanitize(&it.certificate_state),
             or_dash(it.certificate.as_ref().and_then(|it| it.not_after.get(..10))),
         ]
     };
@@ -64,13 +64,13 @@ fn table(domains: &[Domain]) -> String {
         let Some(error) = &domain.error else { continue };
         let retry = domain.retry_at.as_ref().map(|at| format!(". Next attempt: {at}")).unwrap_or_default();
         text += "\n\n";
-        text += &safe(&format!("{}: {error}{retry}", domain.id()));
+        text += &sanitize(&format!("{}: {error}{retry}", domain.id()));
     }
     text
 }
 
 async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
-    let (project, service) = parts(&args.service, "service")?;
+    let (project, service) = split_project_name(&args.service, "service")?;
     let domain = model::service::domain::parse(&args.domain).map_err(Failure::usage)?;
     let new = NewDomain {
         name: domain.name.clone(),
@@ -95,14 +95,14 @@ async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
         Some(rules) => client.add_domain_with_rules(&NewDomainWithRules { domain: new, rules }).await?,
         None => client.add_domain(&new).await?,
     };
-    let rules = rules::of_name(&client, &added.name).await;
+    let rules = rules::table_for_name(&client, &added.name).await;
     let text = || {
         let hint = format!(
             "Point the DNS records of {} to: {}",
             added.name,
             if addresses.is_empty() { "the ingress hosts".to_owned() } else { addresses.join(", ") }
         );
-        format!("{}{rules}\n\n{}", table(std::slice::from_ref(&added)), safe(&hint))
+        format!("{}{rules}\n\n{}", table(std::slice::from_ref(&added)), sanitize(&hint))
     };
     output::value(args.listing.output.format, &added, text, || vec![added.id()])
 }
@@ -113,12 +113,15 @@ async fn remove(client: &Client, text: &str, consent: Consent) -> Result<(), Fai
     let domain = found.ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("domain {id:?} not found; see `muster domains list`"))
     })?;
-    if agree(consent, &safe(&format!("Stop routing {id} to {}/{}.", domain.project, domain.service)))? {
+    if confirm_changes(
+        consent,
+        &sanitize(&format!("Stop routing {id} to {}/{}.", domain.project, domain.service)),
+    )? {
         client.remove_domain(&domain.name, &domain.path).await?;
         output::line(&format!("domain/{id} removed"))?;
-        let kept = rules::of_name(client, &domain.name).await;
-        if !kept.is_empty() {
-            output::line(&format!("These rules stay until `muster domains rules rm`:{kept}"))?;
+        let remaining_rules = rules::table_for_name(client, &domain.name).await;
+        if !remaining_rules.is_empty() {
+            output::line(&format!("These rules stay until `muster domains rules rm`:{remaining_rules}"))?;
         }
     }
     Ok(())

@@ -1,20 +1,20 @@
-//! `muster hosts`: look at hosts and change what operators say about them. Adding one is [`super::join`].
+//! `muster hosts`: list, show, change and remove hosts. Adding one is in `super::join`.
 
 mod upgrades;
 
 use api::adoption::ComposeProject;
 use api::hosts::{ChangeHost, Host, JoinToken};
 
-use super::{availability, bytes, counted, join, or_dash, page, watched};
+use super::{availability, bytes, join, key_value_lines, or_dash, pluralize, print_or_watch};
 use crate::cli::{
     Global, HostTokensArgs, HostTokensList, HostTokensRevoke, HostTokensVerb, HostsArgs, HostsList, HostsLog,
     HostsRm, HostsSet, HostsShow, HostsVerb,
 };
-use crate::command::consent::{agree, confirm};
+use crate::command::consent::{confirm, confirm_changes};
 use crate::command::{labels, runtime};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Adds, shows, changes and removes hosts.
 pub(crate) fn hosts(args: HostsArgs, global: &Global) -> Result<(), Failure> {
@@ -43,7 +43,7 @@ pub(crate) fn hosts(args: HostsArgs, global: &Global) -> Result<(), Failure> {
 
 async fn list(args: &HostsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    watched(&client, args.watch, async || {
+    print_or_watch(&client, args.watch, async || {
         let hosts = client.hosts().await?;
         let table = || {
             if hosts.items.is_empty() {
@@ -71,7 +71,7 @@ async fn list(args: &HostsList, global: &Global) -> Result<(), Failure> {
 
 fn row(host: &Host) -> Vec<String> {
     vec![
-        safe(&host.name),
+        sanitize(&host.name),
         state(host),
         format!("{}/{}", host.ready, host.replicas),
         or_dash(host.engine.as_deref()),
@@ -84,14 +84,14 @@ fn row(host: &Host) -> Vec<String> {
     ]
 }
 
-/// What is true of it, in the words of API and console.
+/// The host's state, mode and adoption flag, as the API and console name them.
 fn state(host: &Host) -> String {
     let cordoned = (host.mode != "normal").then_some(host.mode.as_str());
     let adopting = host.adopting.then_some("adopting");
     [Some(host.state.as_str()), cordoned, adopting].into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-/// Of a host that is connected it is known that it answers. One that was a moment ago is online still.
+/// "now" for a connected host. Checks the address, because a host stays online briefly after it disconnects.
 fn last_seen(host: &Host) -> String {
     match host.address {
         Some(_) => "now".to_owned(),
@@ -108,7 +108,7 @@ fn memory(host: &Host) -> String {
 
 async fn show(args: &HostsShow, global: &Global) -> Result<(), Failure> {
     #[derive(serde::Serialize)]
-    struct Shown<'a> {
+    struct HostView<'a> {
         #[serde(flatten)]
         host: &'a Host,
         compose_projects: &'a [ComposeProject],
@@ -117,7 +117,7 @@ async fn show(args: &HostsShow, global: &Global) -> Result<(), Failure> {
     let host = client.host(&args.host).await?.value;
     let projects = super::optional(client.compose_projects(&args.host).await)?.unwrap_or_default().items;
     let text = || details(&host) + &compose_projects(&host, &projects);
-    output::value(args.output.format, &Shown { host: &host, compose_projects: &projects }, text, || {
+    output::value(args.output.format, &HostView { host: &host, compose_projects: &projects }, text, || {
         vec![host.name.clone()]
     })
 }
@@ -129,7 +129,7 @@ fn compose_projects(host: &Host, projects: &[ComposeProject]) -> String {
     let row = |it: &ComposeProject| {
         let running = format!("{}/{}", it.running, it.containers.len());
         vec![
-            safe(&it.name),
+            sanitize(&it.name),
             running,
             or_dash(Some(&it.directory)),
             or_dash(Some(&it.volumes.join(", "))),
@@ -140,14 +140,14 @@ fn compose_projects(host: &Host, projects: &[ComposeProject]) -> String {
         &["compose project", "running", "directory", "volumes", "adopted as"],
         projects.iter().map(row),
     );
-    format!("\n\n{table}\n\nTake one over from its directory: muster adopt {} PROJECT", safe(&host.name))
+    format!("\n\n{table}\n\nTake one over from its directory: muster adopt {} PROJECT", sanitize(&host.name))
 }
 
 fn details(host: &Host) -> String {
     let since = host.since.as_deref().map_or_else(String::new, |since| format!(" since {since}"));
     let sync = if host.in_sync { "desired state applied" } else { "latest desired state not applied yet" };
     let mut lines = vec![
-        ("name", safe(&host.name)),
+        ("name", sanitize(&host.name)),
         ("id", host.id.clone()),
         ("state", format!("{}{since}", state(host))),
         ("replicas", format!("{} of {} ready", host.ready, host.replicas)),
@@ -155,7 +155,10 @@ fn details(host: &Host) -> String {
         ("address", or_dash(host.address.as_deref())),
         ("agent", or_dash(Some(&host.agent_version))),
         ("engine", or_dash(host.engine.as_deref())),
-        ("system", format!("{}, kernel {}, {}", safe(&host.os), safe(&host.kernel), safe(&host.arch))),
+        (
+            "system",
+            format!("{}, kernel {}, {}", sanitize(&host.os), sanitize(&host.kernel), sanitize(&host.arch)),
+        ),
         ("processors", host.cpus.to_string()),
         ("memory", memory(host)),
         ("disk", format!("{} of {} free", bytes(host.disk_free_bytes), bytes(host.disk_total_bytes))),
@@ -163,42 +166,42 @@ fn details(host: &Host) -> String {
         ("allowed paths", or_dash(Some(&host.allowed_paths.join(", ")))),
         ("joined", host.joined_at.clone()),
         ("last seen", last_seen(host)),
-        ("machine id", safe(&host.machine_id)),
+        ("machine id", sanitize(&host.machine_id)),
     ];
     lines.extend(host.clock_skew_ms.map(|skew| ("clock", format!("{skew} ms off"))));
-    let problems = host.problems.iter().map(|problem| format!("\n  {}", safe(problem)));
+    let problems = host.problems.iter().map(|problem| format!("\n  {}", sanitize(problem)));
     match host.problems.is_empty() {
-        true => page(&lines),
-        false => page(&lines) + "\n\nproblems" + &problems.collect::<String>(),
+        true => key_value_lines(&lines),
+        false => key_value_lines(&lines) + "\n\nproblems" + &problems.collect::<String>(),
     }
 }
 
 async fn set(args: HostsSet, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let answer = client.host(&args.host).await?;
-    let host = &answer.value;
+    let response = client.host(&args.host).await?;
+    let host = &response.value;
     let change = change(&args, host)?;
-    let mut plan = format!("Change host {}.", safe(&host.name));
+    let mut plan = format!("Change host {}.", sanitize(&host.name));
     if change.adopting == Some(false) {
-        let known = host.problems.iter().find(|problem| problem.contains("--adopting=false"));
-        let known = known.map_or_else(String::new, |text| format!(" ({})", safe(text)));
+        let detail = host.problems.iter().find(|problem| problem.contains("--adopting=false"));
+        let detail = detail.map_or_else(String::new, |text| format!(" ({})", sanitize(text)));
         plan = format!(
-            "Allow host {} to remove all Muster containers unknown to this server{known}.",
-            safe(&host.name)
+            "Allow host {} to remove all Muster containers unknown to this server{detail}.",
+            sanitize(&host.name)
         );
     }
-    // Only what removes something is worth a question.
+    // Ask for confirmation only if the change removes something.
     let consent =
         crate::cli::Consent { yes: args.consent.yes || change.adopting != Some(false), ..args.consent };
-    if !agree(consent, &plan)? {
+    if !confirm_changes(consent, &plan)? {
         return Ok(());
     }
-    let host = client.change_host(&host.id, answer.tag.as_deref(), &change).await?;
-    let table = || format!("host/{} updated", safe(&host.name));
+    let host = client.change_host(&host.id, response.tag.as_deref(), &change).await?;
+    let table = || format!("host/{} updated", sanitize(&host.name));
     output::value(args.output.format, &host, table, || vec![host.name.clone()])
 }
 
-/// What the flags mean for a host as it is.
+/// Builds the change request from the flags and the host's current settings.
 fn change(args: &HostsSet, host: &Host) -> Result<ChangeHost, Failure> {
     let labels = match args.labels.is_empty() {
         true => None,
@@ -228,9 +231,9 @@ fn change(args: &HostsSet, host: &Host) -> Result<ChangeHost, Failure> {
 async fn rm(args: &HostsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let host = client.host(&args.host).await?.value;
-    let count = counted(usize::try_from(host.replicas).unwrap_or(usize::MAX), "replica", "replicas");
+    let count = pluralize(usize::try_from(host.replicas).unwrap_or(usize::MAX), "replica", "replicas");
     if host.replicas > 0 && !args.force {
-        let name = safe(&host.name);
+        let name = sanitize(&host.name);
         let verb = if host.replicas == 1 { "is" } else { "are" };
         let text = format!("cannot remove {name}: {count} {verb} scheduled on it");
         return Err(Failure::new(Kind::Conflict, text).hint(format!(
@@ -247,12 +250,12 @@ async fn rm(args: &HostsRm, global: &Global) -> Result<(), Failure> {
     };
     let plan = format!(
         "Remove host {} ({}): its token is revoked, and its containers are left running.{lost}",
-        safe(&host.name),
+        sanitize(&host.name),
         state(&host)
     );
-    if agree(args.consent, &plan)? {
+    if confirm_changes(args.consent, &plan)? {
         client.remove_host(&host.id, args.force).await?;
-        output::line(&format!("host/{} removed", safe(&host.name)))?;
+        output::line(&format!("host/{} removed", sanitize(&host.name)))?;
     }
     Ok(())
 }
@@ -264,11 +267,19 @@ async fn log(args: &HostsLog, global: &Global) -> Result<(), Failure> {
             return "No logs from this host.".to_owned();
         }
         let line = |line: &api::hosts::HostLogLine| {
-            format!("{}  {:<6}  {:<7}  {}", line.at, safe(&line.level), safe(&line.source), safe(&line.text))
+            format!(
+                "{}  {:<6}  {:<7}  {}",
+                line.at,
+                sanitize(&line.level),
+                sanitize(&line.source),
+                sanitize(&line.text)
+            )
         };
         log.items.iter().map(line).collect::<Vec<_>>().join("\n")
     };
-    output::value(args.output.format, &log, table, || log.items.iter().map(|line| safe(&line.text)).collect())
+    output::value(args.output.format, &log, table, || {
+        log.items.iter().map(|line| sanitize(&line.text)).collect()
+    })
 }
 
 async fn tokens(args: &HostTokensList, global: &Global) -> Result<(), Failure> {
@@ -286,15 +297,15 @@ async fn tokens(args: &HostTokensList, global: &Global) -> Result<(), Failure> {
 }
 
 fn token_row(token: &JoinToken) -> Vec<String> {
-    let meant = match (&token.for_host, token.host_name.as_str()) {
-        (Some(host), _) => format!("replaces {}", safe(host)),
+    let purpose = match (&token.for_host, token.host_name.as_str()) {
+        (Some(host), _) => format!("replaces {}", sanitize(host)),
         (None, name) => or_dash(Some(name)),
     };
     vec![
         token.id.clone(),
         token.state.clone(),
-        meant,
-        safe(&token.created_by),
+        purpose,
+        sanitize(&token.created_by),
         token.expires_at.clone(),
         or_dash(token.used_by.as_deref()),
     ]
@@ -305,7 +316,7 @@ async fn revoke(args: &HostTokensRevoke, global: &Global) -> Result<(), Failure>
     let tokens = client.join_tokens().await?;
     let token = tokens.items.iter().find(|token| token.id == args.id);
     let token = token.ok_or_else(|| {
-        Failure::new(Kind::NotFound, format!("join token {} not found", safe(&args.id)))
+        Failure::new(Kind::NotFound, format!("join token {} not found", sanitize(&args.id)))
             .hint("See `muster hosts tokens list`.")
     })?;
     if !args.yes {
@@ -313,5 +324,5 @@ async fn revoke(args: &HostTokensRevoke, global: &Global) -> Result<(), Failure>
         confirm(&format!("Revoke join token {id} ({}): machines can no longer join with it.", token.state))?;
     }
     client.revoke_join_token(&args.id).await?;
-    output::line(&format!("Join token {} revoked.", safe(&args.id)))
+    output::line(&format!("Join token {} revoked.", sanitize(&args.id)))
 }

@@ -6,9 +6,9 @@ use api::services::image_updates::{ImageUpdate, UpdateImages};
 use super::{deployments, limit, or_dash};
 use crate::cli::Format;
 use crate::cli::images::ImagesUpdate;
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(super) async fn check(client: &Client, project: &str, format: Format) -> Result<(), Failure> {
     let list = client.check_images(project).await?;
@@ -30,34 +30,36 @@ pub(super) async fn update(client: &Client, args: &ImagesUpdate) -> Result<(), F
     if items.is_empty() {
         return Err(Failure::new(
             Kind::NotFound,
-            format!("{} is not running; see muster services list", safe(&args.target)),
+            format!("{} is not running; see muster services list", sanitize(&args.target)),
         ));
     }
     require_checked(&items)?;
     let mut update = UpdateImages::default();
     update.digests.extend(items.iter().filter_map(|it| Some((it.service.clone(), it.available.clone()?))));
-    let count = output::counted(update.digests.len(), "service", "services");
-    if !update.digests.is_empty() && !agree(args.consent, &format!("{}\n\nUpdate {count}.", table(&items)))? {
+    let count = output::pluralize(update.digests.len(), "service", "services");
+    if !update.digests.is_empty()
+        && !confirm_changes(args.consent, &format!("{}\n\nUpdate {count}.", table(&items)))?
+    {
         return Ok(());
     }
-    let begun = client.update_images(project, &update).await?;
-    deployments::finish(client, args.output.format, begun, "no image update is available", limit).await
+    let started = client.update_images(project, &update).await?;
+    deployments::finish(client, args.output.format, started, "no image update is available", limit).await
 }
 
 fn require_checked(items: &[ImageUpdate]) -> Result<(), Failure> {
     let failed =
         items.iter().find_map(|it| Some(format!("cannot check {}: {}", it.image, it.error.as_ref()?)));
-    failed.map_or(Ok(()), |text| Err(Failure::new(Kind::Failed, safe(&text))))
+    failed.map_or(Ok(()), |text| Err(Failure::new(Kind::Failed, sanitize(&text))))
 }
 
 fn table(items: &[ImageUpdate]) -> String {
     let digest = |it: &Option<String>| format!("{:.19}", or_dash(it.as_deref()));
     let rows = items.iter().map(|it| {
         vec![
-            safe(&it.service),
-            safe(&it.image),
-            safe(&it.action),
-            safe(&it.state),
+            sanitize(&it.service),
+            sanitize(&it.image),
+            sanitize(&it.action),
+            sanitize(&it.state),
             digest(&it.running),
             digest(&it.available),
         ]

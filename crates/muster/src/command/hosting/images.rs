@@ -6,12 +6,12 @@ use api::registry::{Image, PruneImages};
 use super::{bytes, or_dash};
 use crate::cli::images::{ImagesArgs, ImagesVerb};
 use crate::cli::{Consent, Format, Global};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::rollout::duration;
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
 /// Lists, deletes and prunes images.
 pub(crate) fn images(args: ImagesArgs, global: &Global) -> Result<(), Failure> {
@@ -27,8 +27,8 @@ pub(crate) fn images(args: ImagesArgs, global: &Global) -> Result<(), Failure> {
                 super::image_updates::update(&client(&args.connection, global)?, &args).await
             }
             ImagesVerb::Rm { image, consent, connection } => {
-                let (client, name) = (client(&connection, global)?, safe(&image));
-                if agree(consent, &format!("Delete {name} from the registry."))? {
+                let (client, name) = (client(&connection, global)?, sanitize(&image));
+                if confirm_changes(consent, &format!("Delete {name} from the registry."))? {
                     client.delete_image(&image).await?;
                     output::line(&format!("image/{name} deleted"))?;
                 }
@@ -47,7 +47,7 @@ async fn list(client: &Client, repository: Option<String>, format: Format) -> Re
     let mut list = client.images().await?;
     list.items.retain(|it| repository.as_ref().is_none_or(|name| *name == it.repository));
     let table = || {
-        let address = safe(&list.address);
+        let address = sanitize(&list.address);
         if list.items.is_empty() {
             return format!("No images. Push one: docker push {address}/NAME:TAG");
         }
@@ -63,11 +63,11 @@ async fn list(client: &Client, repository: Option<String>, format: Format) -> Re
 
 fn row(image: &Image) -> Vec<String> {
     vec![
-        safe(&image.repository),
+        sanitize(&image.repository),
         or_dash(Some(&image.tags.join(","))),
-        format!("{:.19}", safe(&image.digest)),
+        format!("{:.19}", sanitize(&image.digest)),
         bytes(image.size_bytes),
-        safe(&image.pushed_at),
+        sanitize(&image.pushed_at),
         or_dash(Some(&image.releases.join(","))),
     ]
 }
@@ -79,18 +79,18 @@ async fn prune(client: &Client, request: PruneImages, consent: Consent) -> Resul
     }
     let mut lines = vec![format!(
         "Delete {} and free {}.",
-        counted(plan.manifests.len(), "manifest", "manifests"),
+        pluralize(plan.manifests.len(), "manifest", "manifests"),
         bytes(plan.freed_bytes)
     )];
-    lines.extend(plan.manifests.iter().map(|it| format!("  {}", safe(it))));
+    lines.extend(plan.manifests.iter().map(|it| format!("  {}", sanitize(it))));
     if request.keep_releases.is_some() {
         lines.push("A release whose image is deleted cannot be rolled back to.".to_owned());
     }
-    if agree(consent, &lines.join("\n"))? {
+    if confirm_changes(consent, &lines.join("\n"))? {
         let done = client.prune_images(&PruneImages { dry_run: false, ..request }).await?;
         output::line(&format!(
             "{} deleted, {} freed",
-            counted(done.manifests.len(), "manifest", "manifests"),
+            pluralize(done.manifests.len(), "manifest", "manifests"),
             bytes(done.freed_bytes)
         ))?;
     }

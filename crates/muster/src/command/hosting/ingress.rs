@@ -8,14 +8,14 @@ use api::ingress::{
 };
 
 use super::domains::rules::secrets;
-use super::{or_dash, page};
+use super::{key_value_lines, or_dash};
 use crate::cli::Global;
 use crate::cli::ingress::{CertificatesVerb, IngressArgs, IngressSet, IngressVerb, Listing};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::{files, runtime};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(crate) fn ingress(args: IngressArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(async {
@@ -63,7 +63,8 @@ fn dns_provider(args: &IngressSet) -> Result<Option<NewDnsProvider>, Failure> {
         return Err(Failure::usage("--dns-provider needs --dns-zone, such as --dns-zone example.com"));
     }
     let mut provider = DnsProvider::default();
-    (provider.kind, provider.zones) = (kind, args.dns_zone.clone());
+    provider.kind = kind;
+    provider.zones = args.dns_zone.clone();
     provider.endpoint = args.dns_endpoint.clone().unwrap_or_default();
     provider.key_name = args.dns_key_name.clone().unwrap_or_default();
     provider.name_servers.clone_from(&args.dns_name_server);
@@ -88,11 +89,11 @@ async fn print(args: &Listing, client: &Client, ingress: &Ingress) -> Result<(),
 }
 
 fn status(Ingress { settings, hosts, traffic }: &Ingress, provider: Option<&str>) -> String {
-    let mut parts = vec![page(&[
+    let mut parts = vec![key_value_lines(&[
         ("ports", format!("{} (HTTP), {} (HTTPS)", settings.http_port, settings.https_port)),
         ("access log", settings.access_log.to_string()),
         ("trusted proxies", or_dash(Some(&settings.trusted_proxies.join(", ")))),
-        ("ACME directory", safe(&settings.acme_directory)),
+        ("ACME directory", sanitize(&settings.acme_directory)),
         ("ACME email", or_dash(Some(&settings.acme_email))),
         ("DNS check", settings.dns_check.to_string()),
         ("DNS provider", or_dash(provider)),
@@ -100,10 +101,10 @@ fn status(Ingress { settings, hosts, traffic }: &Ingress, provider: Option<&str>
     let rows = hosts.iter().map(|it| {
         let state = if it.online { it.error.as_deref().unwrap_or("online") } else { "offline" };
         vec![
-            safe(&it.name),
-            safe(&it.addresses.join(", ")),
+            sanitize(&it.name),
+            sanitize(&it.addresses.join(", ")),
             or_dash(it.primary.then_some("primary")),
-            safe(state),
+            sanitize(state),
         ]
     });
     parts.push(match hosts.is_empty() {
@@ -112,7 +113,7 @@ fn status(Ingress { settings, hosts, traffic }: &Ingress, provider: Option<&str>
     });
     let rows = traffic.iter().map(|it| {
         vec![
-            safe(&format!("{}/{}", it.project, it.service)),
+            sanitize(&format!("{}/{}", it.project, it.service)),
             it.requests.to_string(),
             it.client_errors.to_string(),
             it.errors.to_string(),
@@ -151,8 +152,8 @@ async fn certificates(verb: CertificatesVerb, global: &Global) -> Result<(), Fai
             let client = client(&connection, global)?;
             let found = client.domain_certificates().await?.items.into_iter().find(|it| it.id == id);
             let missing = format!("certificate {id:?} not found; see `muster ingress certificates list`");
-            let names = safe(&found.ok_or(Failure::new(Kind::NotFound, missing))?.names.join(", "));
-            if agree(
+            let names = sanitize(&found.ok_or(Failure::new(Kind::NotFound, missing))?.names.join(", "));
+            if confirm_changes(
                 consent,
                 &format!("Delete the certificate for {names}. HTTPS fails until it is replaced."),
             )? {
@@ -169,7 +170,9 @@ fn table(certificates: &[DomainCertificate]) -> String {
         return "No certificates yet.".to_owned();
     }
     let rows = certificates.iter().map(|it| {
-        [&it.id, &it.names.join(", "), &it.source, &it.issuer, &it.not_after].map(|text| safe(text)).to_vec()
+        [&it.id, &it.names.join(", "), &it.source, &it.issuer, &it.not_after]
+            .map(|text| sanitize(text))
+            .to_vec()
     });
     output::table(&["id", "names", "source", "issuer", "expires"], rows)
 }

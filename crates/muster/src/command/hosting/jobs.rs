@@ -8,7 +8,7 @@ use crate::cli::{Format, Global};
 use crate::command::{rollout, runtime};
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Lists, runs, follows and cancels jobs.
 pub(crate) fn jobs(args: JobsArgs, global: &Global) -> Result<(), Failure> {
@@ -27,9 +27,9 @@ pub(crate) fn jobs(args: JobsArgs, global: &Global) -> Result<(), Failure> {
 
 async fn list(args: &JobsList, global: &Global) -> Result<(), Failure> {
     let list = client(&args.connection, global)?.jobs(args.project.as_deref()).await?;
-    let name = |job: &Job| safe(&format!("{}/{}/{}", job.project, job.service, job.name));
+    let name = |job: &Job| sanitize(&format!("{}/{}/{}", job.project, job.service, job.name));
     let row = |job: &Job| {
-        let schedule = job.schedule.iter().map(|it| safe(&format!("{it} ({})", job.timezone)));
+        let schedule = job.schedule.iter().map(|it| sanitize(&format!("{it} ({})", job.timezone)));
         let when: Vec<_> =
             job.pre_deploy.then(|| "pre-deploy".to_owned()).into_iter().chain(schedule).collect();
         let when = if when.is_empty() { "on demand".to_owned() } else { when.join(", ") };

@@ -1,4 +1,4 @@
-//! `muster hosts add`: the one command that makes a machine a host, and a list that is ticked off as that comes true.
+//! `muster hosts add`: prints the join command and shows a checklist while the host joins.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -9,14 +9,13 @@ use tokio::time::Instant;
 
 use super::or_dash;
 use crate::cli::{Format, Global, HostsAdd};
-use crate::command::progress::Shown;
+use crate::command::progress::ProgressDisplay;
 use crate::command::rollout::duration;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// How often it is looked whether the machine is there.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn add(args: HostsAdd, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
@@ -27,108 +26,108 @@ pub(super) async fn add(args: HostsAdd, global: &Global) -> Result<(), Failure> 
         for_host: args.replace,
     };
     let mut created = client.create_join_token(&new).await?;
-    // Added here: the keys are not the server's to choose. They are base64, so the quotes hold.
+    // Appended by the client, because the server must not choose the keys. They are base64, so single quotes are safe.
     created.command.extend(args.upgrade_key.iter().map(|key| format!(" --upgrade-key '{key}'")));
     let format = args.output.format;
-    output::value(format, &created, || paste(&created), || vec![created.command.clone()])?;
-    if ["//127.", "//localhost", "//[::1]"].iter().any(|here| created.command.contains(here)) {
+    output::value(format, &created, || instructions(&created), || vec![created.command.clone()])?;
+    if ["//127.", "//localhost", "//[::1]"].iter().any(|loopback| created.command.contains(loopback)) {
         output::warning(
             "this command only works on the server's own machine. Start the server with a --public-url \
              https://NAME-OR-ADDRESS:5050 that hosts can reach, and add the host again",
         );
     }
-    let is_for_people = format == Format::Table && io::stdout().is_terminal();
-    if args.no_wait || !(args.wait || is_for_people) {
+    let is_interactive = format == Format::Table && io::stdout().is_terminal();
+    if args.no_wait || !(args.wait || is_interactive) {
         return Ok(());
     }
-    let host = until_host(&client, &created.item.id, Instant::now() + expires).await?;
+    let host = wait_for_host(&client, &created.item.id, Instant::now() + expires).await?;
     if format == Format::Table {
         output::line(&format!(
             "host/{} is ready. Next: muster deploy --file compose.yaml",
-            safe(&host.name)
+            sanitize(&host.name)
         ))?;
     }
     Ok(())
 }
 
-fn paste(created: &CreatedJoinToken) -> String {
+fn instructions(created: &CreatedJoinToken) -> String {
     format!(
         "Run this on the machine, as root. It is single-use, expires at {} and is shown only once.\n\n  {}\n",
         created.item.expires_at, created.command
     )
 }
 
-/// What is seen of a machine that joins.
-enum Seen {
-    Nothing,
+/// Progress of a joining machine.
+enum JoinProgress {
+    Waiting,
     Joined(Box<Host>),
 }
 
-/// Waits until the machine is a host with an engine that answers.
-async fn until_host(client: &Client, id: &str, until: Instant) -> Result<Host, Failure> {
-    let mut shown = Shown::new();
+/// Waits until the host has joined and its container engine responds.
+async fn wait_for_host(client: &Client, id: &str, deadline: Instant) -> Result<Host, Failure> {
+    let mut shown = ProgressDisplay::new();
     loop {
-        match look(client, id).await {
-            Ok(Seen::Joined(host)) => {
+        match poll_join(client, id).await {
+            Ok(JoinProgress::Joined(host)) => {
                 shown.show_all(&checklist(Some(&host)));
                 if host.state == "online" && host.engine.is_some() {
                     return Ok(*host);
                 }
             }
-            Ok(Seen::Nothing) => shown.show_all(&checklist(None)),
-            Err(Lost::Server(error)) => shown.away(&error),
-            Err(Lost::Token(failure)) => return Err(failure),
+            Ok(JoinProgress::Waiting) => shown.show_all(&checklist(None)),
+            Err(PollError::Unreachable(error)) => shown.show_outage(&error),
+            Err(PollError::Fatal(failure)) => return Err(failure),
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             let text = "the host has not joined with a working container engine yet";
             return Err(
                 Failure::new(Kind::TimedOut, text).hint("Check its progress with `muster hosts list`.")
             );
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Why nothing could be seen.
-enum Lost {
-    /// The server does not answer just now.
-    Server(String),
-    /// Nothing will come of it.
-    Token(Failure),
+enum PollError {
+    /// The server is temporarily unreachable.
+    Unreachable(String),
+    /// The join cannot succeed.
+    Fatal(Failure),
 }
 
-impl From<ClientError> for Lost {
+impl From<ClientError> for PollError {
     fn from(error: ClientError) -> Self {
         match error {
-            ClientError::Unreachable { .. } => Self::Server(error.to_string()),
-            _ => Self::Token(error.into()),
+            ClientError::Unreachable { .. } => Self::Unreachable(error.to_string()),
+            _ => Self::Fatal(error.into()),
         }
     }
 }
 
-async fn look(client: &Client, id: &str) -> Result<Seen, Lost> {
+async fn poll_join(client: &Client, id: &str) -> Result<JoinProgress, PollError> {
     let tokens = client.join_tokens().await?;
     let token = tokens.items.into_iter().find(|token| token.id == id);
-    let over =
-        |kind, text: String| Lost::Token(Failure::new(kind, text).hint("Create another: muster hosts add"));
+    let fatal = |kind, text: String| {
+        PollError::Fatal(Failure::new(kind, text).hint("Create another: muster hosts add"))
+    };
     match token {
-        None => Err(over(Kind::NotFound, format!("join token {id} no longer exists"))),
+        None => Err(fatal(Kind::NotFound, format!("join token {id} no longer exists"))),
         Some(JoinToken { used_by: Some(host), .. }) => {
             let host = client.host(&host).await?.value;
-            Ok(Seen::Joined(Box::new(host)))
+            Ok(JoinProgress::Joined(Box::new(host)))
         }
         Some(token) => match token.state.as_str() {
-            "revoked" => Err(over(Kind::Failed, format!("join token {id} was revoked"))),
-            "expired" => Err(over(Kind::TimedOut, format!("no machine joined with token {id} in time"))),
-            _ => Ok(Seen::Nothing),
+            "revoked" => Err(fatal(Kind::Failed, format!("join token {id} was revoked"))),
+            "expired" => Err(fatal(Kind::TimedOut, format!("no machine joined with token {id} in time"))),
+            _ => Ok(JoinProgress::Waiting),
         },
     }
 }
 
 fn checklist(host: Option<&Host>) -> Vec<String> {
-    let step = |is_done: bool, done: String, open: &str| match is_done {
+    let step = |is_done: bool, done: String, pending: &str| match is_done {
         true => format!("[x] {done}"),
-        false => format!("[ ] {open}"),
+        false => format!("[ ] {pending}"),
     };
     let Some(host) = host else {
         return vec![
@@ -145,10 +144,10 @@ fn checklist(host: Option<&Host>) -> Vec<String> {
         _ => "waiting for the container engine",
     };
     vec![
-        step(true, format!("joined as {}", safe(&host.name)), ""),
+        step(true, format!("joined as {}", sanitize(&host.name)), ""),
         step(
             is_online,
-            format!("connected from {from}, agent {}", safe(&host.agent_version)),
+            format!("connected from {from}, agent {}", sanitize(&host.agent_version)),
             "waiting for the agent to connect; without systemd, run the command printed by the join script",
         ),
         step(is_online && engine.is_some(), format!("engine {} is running", or_dash(engine)), missing),

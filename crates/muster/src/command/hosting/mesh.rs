@@ -3,13 +3,13 @@
 use api::Client;
 use api::mesh::{Mesh, MeshHost, MeshSettings};
 
-use super::{bytes, or_dash, page, watched};
+use super::{bytes, key_value_lines, or_dash, print_or_watch};
 use crate::cli::Global;
 use crate::cli::mesh::{MeshArgs, MeshSet, MeshStatus, MeshVerb};
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Shows or configures the mesh.
 pub(crate) fn mesh(args: MeshArgs, global: &Global) -> Result<(), Failure> {
@@ -21,7 +21,7 @@ pub(crate) fn mesh(args: MeshArgs, global: &Global) -> Result<(), Failure> {
 
 async fn status(args: &MeshStatus, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    watched(&client, args.watch, async || {
+    print_or_watch(&client, args.watch, async || {
         if let Some(name) = &args.host {
             let host = find(&client, name).await?;
             return output::value(args.output.format, &host, || details(&host), || vec![host.name.clone()]);
@@ -39,7 +39,12 @@ async fn set(args: MeshSet, global: &Global) -> Result<(), Failure> {
     let before = if args.reset { MeshSettings::default() } else { host.settings };
     let settings = MeshSettings { endpoint: args.endpoint.or(before.endpoint), mtu: args.mtu.or(before.mtu) };
     let stored = client.set_mesh_settings(&host.id, &settings).await?;
-    output::value(args.output.format, &stored, || page(&overrides(&stored)), || vec![host.name.clone()])
+    output::value(
+        args.output.format,
+        &stored,
+        || key_value_lines(&overrides(&stored)),
+        || vec![host.name.clone()],
+    )
 }
 
 async fn find(client: &Client, name: &str) -> Result<MeshHost, Failure> {
@@ -57,9 +62,9 @@ fn overview(mesh: &Mesh) -> String {
         let up = host.links.iter().filter(|it| it.state == "up").count();
         let links = format!("{up}/{}", host.links.len());
         vec![
-            safe(&host.name),
-            safe(&host.state),
-            safe(&host.address),
+            sanitize(&host.name),
+            sanitize(&host.state),
+            sanitize(&host.address),
             links,
             or_dash(host.backend.as_deref()),
             mesh.mtu.to_string(),
@@ -71,18 +76,18 @@ fn overview(mesh: &Mesh) -> String {
 
 fn details(host: &MeshHost) -> String {
     let mut facts = vec![
-        ("host", safe(&host.name)),
-        ("state", safe(&host.state)),
-        ("address", safe(&host.address)),
-        ("public key", safe(&host.public_key)),
+        ("host", sanitize(&host.name)),
+        ("state", sanitize(&host.state)),
+        ("address", sanitize(&host.address)),
+        ("public key", sanitize(&host.public_key)),
         ("wireguard", or_dash(host.backend.as_deref())),
     ];
     facts.extend(overrides(&host.settings));
     let links = host.links.iter().map(|it| {
         let rtt = or_dash(it.rtt_ms.map(|ms| format!("{ms:.1} ms")).as_deref());
         vec![
-            safe(&it.peer),
-            safe(&it.state),
+            sanitize(&it.peer),
+            sanitize(&it.state),
             or_dash(it.endpoint.as_deref()),
             rtt,
             bytes(it.rx_bytes),
@@ -92,8 +97,8 @@ fn details(host: &MeshHost) -> String {
     let networks = host
         .networks
         .iter()
-        .map(|it| vec![safe(&it.name), safe(&it.subnet), or_dash(it.mesh_subnet.as_deref())]);
-    let mut parts = vec![page(&facts)];
+        .map(|it| vec![sanitize(&it.name), sanitize(&it.subnet), or_dash(it.mesh_subnet.as_deref())]);
+    let mut parts = vec![key_value_lines(&facts)];
     if !host.links.is_empty() {
         parts.push(output::table(&["peer", "state", "endpoint", "rtt", "received", "sent"], links));
     }
@@ -105,7 +110,7 @@ fn details(host: &MeshHost) -> String {
 
 fn overrides(settings: &MeshSettings) -> [(&'static str, String); 2] {
     [("endpoint", settings.endpoint.clone()), ("mtu", settings.mtu.map(|it| it.to_string()))]
-        .map(|(name, value)| (name, safe(value.as_deref().unwrap_or("automatic"))))
+        .map(|(name, value)| (name, sanitize(value.as_deref().unwrap_or("automatic"))))
 }
 
 /// A paragraph with one line per problem.
@@ -113,7 +118,7 @@ fn problems(hosts: &[MeshHost]) -> String {
     let mut lines = Vec::new();
     for host in hosts {
         let all = host.problems.iter().chain(host.links.iter().filter_map(|it| it.problem.as_ref()));
-        lines.extend(all.map(|problem| safe(&format!("{}: {problem}", host.name))));
+        lines.extend(all.map(|problem| sanitize(&format!("{}: {problem}", host.name))));
     }
     if lines.is_empty() { String::new() } else { format!("\n\n{}", lines.join("\n")) }
 }

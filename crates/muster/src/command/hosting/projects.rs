@@ -1,4 +1,4 @@
-//! `muster projects`: look at them, and take one away as a whole.
+//! `muster projects`: list, show and remove projects.
 
 mod source;
 
@@ -9,18 +9,18 @@ use api::Client;
 use api::services::{Project, Service};
 use tokio::time::Instant;
 
-use super::deployments::until_over;
+use super::deployments::wait_for_deployment;
 use super::services::service_row;
-use super::{counted, limit, page, watched};
+use super::{key_value_lines, limit, pluralize, print_or_watch};
 use crate::cli::{Global, ProjectsArgs, ProjectsList, ProjectsRm, ProjectsShow, ProjectsVerb};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// How often it is looked whether hosts have removed volumes.
-const LOOK: Duration = Duration::from_secs(1);
+/// Polling interval while hosts remove volumes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Lists, shows and removes projects.
 pub(crate) fn projects(args: ProjectsArgs, global: &Global) -> Result<(), Failure> {
@@ -37,7 +37,7 @@ pub(crate) fn projects(args: ProjectsArgs, global: &Global) -> Result<(), Failur
 
 async fn list(args: &ProjectsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    watched(&client, args.watch, async || {
+    print_or_watch(&client, args.watch, async || {
         let list = client.projects().await?;
         let table = || {
             if list.items.is_empty() {
@@ -59,7 +59,7 @@ fn row(project: &Project) -> Vec<String> {
     };
     let deployment = project.deployment.as_ref();
     vec![
-        safe(&project.name),
+        sanitize(&project.name),
         project.services.len().to_string(),
         format!("{}/{}", sum(|service| service.ready), sum(|service| service.wanted)),
         deployment.map_or_else(|| "-".to_owned(), |one| format!("{} {}", one.id, one.state)),
@@ -76,15 +76,15 @@ async fn show(args: &ProjectsShow, global: &Global) -> Result<(), Failure> {
 fn details(project: &Project) -> String {
     let deployment = project.deployment.as_ref();
     let deployment = deployment.map_or_else(|| "-".to_owned(), |one| format!("{} is {}", one.id, one.state));
-    let head = page(&[
-        ("name", safe(&project.name)),
+    let head = key_value_lines(&[
+        ("name", sanitize(&project.name)),
         ("created", project.created_at.clone()),
         ("deployment", deployment),
     ]);
-    let services = output::table(&super::services::HEAD, project.services.iter().map(service_row));
+    let services = output::table(&super::services::COLUMNS, project.services.iter().map(service_row));
     let volumes = project.volumes.iter().map(|volume| {
         let used = if volume.used { "" } else { ", no service uses it" };
-        format!("\n  {} on {}{used}", safe(&volume.name), safe(&volume.host))
+        format!("\n  {} on {}{used}", sanitize(&volume.name), sanitize(&volume.host))
     });
     let volumes: String = volumes.collect();
     let volumes = if volumes.is_empty() { volumes } else { format!("\n\nvolumes{volumes}") };
@@ -95,13 +95,13 @@ async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let limit = limit(&args.attending)?;
     let project = client.project(&args.project).await?;
-    if !agree(args.consent, &plan(&project, args.volumes))? {
+    if !confirm_changes(args.consent, &plan(&project, args.volumes))? {
         return Ok(());
     }
-    let name = safe(&project.name);
+    let name = sanitize(&project.name);
     let Some(limit) = limit else {
-        let begun = client.remove_project(&project.name, args.volumes).await?;
-        let text = match begun {
+        let started = client.remove_project(&project.name, args.volumes).await?;
+        let text = match started {
             Some(one) => format!(
                 "deployment/{} is stopping the services of {name}; run this again when it finishes",
                 one.id
@@ -110,8 +110,8 @@ async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
         };
         return output::line(&text);
     };
-    let left = until_gone(&client, &project.name, args.volumes, Instant::now() + limit).await?;
-    match left.as_slice() {
+    let remaining = wait_for_removal(&client, &project.name, args.volumes, Instant::now() + limit).await?;
+    match remaining.as_slice() {
         [] => output::line(&format!("project/{name} removed")),
         volumes => output::line(&format!(
             "services of project/{name} removed; volumes kept: {}. To remove them too: muster projects rm \
@@ -123,67 +123,77 @@ async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
 
 fn plan(project: &Project, with_volumes: bool) -> String {
     let names = |names: Vec<String>| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-    let services = names(project.services.iter().map(|service| safe(&service.name)).collect());
+    let services = names(project.services.iter().map(|service| sanitize(&service.name)).collect());
     let volumes = names(
-        project.volumes.iter().map(|one| format!("{} on {}", safe(&one.name), safe(&one.host))).collect(),
+        project
+            .volumes
+            .iter()
+            .map(|one| format!("{} on {}", sanitize(&one.name), sanitize(&one.host)))
+            .collect(),
     );
-    let count = counted(project.services.len(), "service", "services");
-    let fate = match with_volumes {
+    let count = pluralize(project.services.len(), "service", "services");
+    let volume_note = match with_volumes {
         true => "its volumes and their data are permanently deleted",
         false => "its volumes are kept",
     };
-    format!("Remove project {}: {count} will stop ({services}); {fate} ({volumes}).", safe(&project.name))
+    format!(
+        "Remove project {}: {count} will stop ({services}); {volume_note} ({volumes}).",
+        sanitize(&project.name)
+    )
 }
 
-/// Waits until nothing is left but volumes that stay; their names.
-async fn until_gone(
+/// Waits until the project is removed. Returns the names of the volumes that are kept.
+async fn wait_for_removal(
     client: &Client,
     name: &str,
     volumes: bool,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<Vec<String>, Failure> {
     loop {
         match client.remove_project(name, volumes).await {
             Err(error) if error.status() == Some(404) => return Ok(Vec::new()),
             Err(error) => return Err(error.into()),
             Ok(Some(deployment)) => {
-                let (_, end) = until_over(client, deployment, until).await?;
+                let (_, result) = wait_for_deployment(client, deployment, deadline).await?;
                 let next =
                     "Its services are still stopping; run the command again to finish removing the project.";
-                end.map_err(|failure| if Instant::now() >= until { failure.hint(next) } else { failure })?;
+                result.map_err(
+                    |failure| if Instant::now() >= deadline { failure.hint(next) } else { failure },
+                )?;
             }
             Ok(None) => match client.project(name).await {
                 Err(error) if error.status() == Some(404) => return Ok(Vec::new()),
                 Err(error) => return Err(error.into()),
-                Ok(left) if !volumes && !left.volumes.is_empty() => {
-                    return Ok(left.volumes.iter().map(|volume| safe(&volume.name)).collect());
+                Ok(remaining) if !volumes && !remaining.volumes.is_empty() => {
+                    return Ok(remaining.volumes.iter().map(|volume| sanitize(&volume.name)).collect());
                 }
-                Ok(left) => match away(client, &left).await? {
+                Ok(remaining) => match offline_failure(client, &remaining).await? {
                     Some(failure) => return Err(failure),
-                    None => tokio::time::sleep(LOOK).await,
+                    None => tokio::time::sleep(POLL_INTERVAL).await,
                 },
             },
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             return Err(Failure::new(Kind::TimedOut, format!("project {name} is not fully removed yet"))
                 .hint("Its hosts are still cleaning up; run the command again to finish."));
         }
     }
 }
 
-/// Why there is nothing to wait for: what is left is on hosts that are offline.
-async fn away(client: &Client, left: &Project) -> Result<Option<Failure>, Failure> {
-    let replicas = left.services.iter().flat_map(|it| &it.replicas).map(|it| it.host.as_str());
-    let places: BTreeSet<&str> = replicas.chain(left.volumes.iter().map(|it| it.host.as_str())).collect();
+/// Returns an error if everything that remains is on offline hosts, so waiting is pointless.
+async fn offline_failure(client: &Client, remaining: &Project) -> Result<Option<Failure>, Failure> {
+    let replicas = remaining.services.iter().flat_map(|it| &it.replicas).map(|it| it.host.as_str());
+    let host_names: BTreeSet<&str> =
+        replicas.chain(remaining.volumes.iter().map(|it| it.host.as_str())).collect();
     let hosts = client.hosts().await?.items;
-    let away = |name: &&str| hosts.iter().any(|host| host.name == **name && host.state == "offline");
-    if places.is_empty() || !places.iter().all(away) {
+    let is_offline = |name: &&str| hosts.iter().any(|host| host.name == **name && host.state == "offline");
+    if host_names.is_empty() || !host_names.iter().all(is_offline) {
         return Ok(None);
     }
-    let names = places.into_iter().map(safe).collect::<Vec<_>>();
+    let names = host_names.into_iter().map(sanitize).collect::<Vec<_>>();
     let text = format!(
         "project {} is marked for removal, but still has resources on offline hosts: {}",
-        safe(&left.name),
+        sanitize(&remaining.name),
         names.join(", ")
     );
     let forget: Vec<_> = names.iter().map(|name| format!("muster hosts rm {name}")).collect();

@@ -1,4 +1,4 @@
-//! `muster registries`: what hosts pull images with.
+//! `muster registries`: the credentials that hosts use to pull images.
 
 use api::registry::{RegistryGrant, RegistryGrantChange};
 use api::services::SetRegistry;
@@ -6,12 +6,12 @@ use api::services::SetRegistry;
 use crate::cli::{
     Global, RegistriesArgs, RegistriesGrant, RegistriesList, RegistriesRm, RegistriesSet, RegistriesVerb,
 };
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::login::password;
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Lists, sets and removes credentials for registries.
 pub(crate) fn registries(args: RegistriesArgs, global: &Global) -> Result<(), Failure> {
@@ -38,10 +38,10 @@ async fn list(args: &RegistriesList, global: &Global) -> Result<(), Failure> {
             let grant = grants.iter().find(|it| it.registry == one.registry);
             let [hosts, projects] = grant.map(subjects).unwrap_or_default();
             vec![
-                safe(&one.registry),
-                safe(&one.username),
+                sanitize(&one.registry),
+                sanitize(&one.username),
                 one.created_at.clone(),
-                safe(&one.created_by),
+                sanitize(&one.created_by),
                 hosts,
                 projects,
             ]
@@ -65,37 +65,42 @@ async fn set(args: RegistriesSet, global: &Global) -> Result<(), Failure> {
             "Granted to hosts {hosts} and projects {projects}; see muster registries grant --help."
         ));
     }
-    output::line(&format!("registry/{} set: hosts now pull as {}", safe(&set.registry), safe(&set.username)))
+    output::line(&format!(
+        "registry/{} set: hosts now pull as {}",
+        sanitize(&set.registry),
+        sanitize(&set.username)
+    ))
 }
 
 async fn grant(args: RegistriesGrant, global: &Global) -> Result<(), Failure> {
     let names =
         |list: Vec<String>| list.iter().map(|it| it.trim().to_owned()).filter(|it| !it.is_empty()).collect();
     let mut change = RegistryGrantChange::default();
-    (change.hosts, change.projects) = (args.hosts.map(names), args.projects.map(names));
+    change.hosts = args.hosts.map(names);
+    change.projects = args.projects.map(names);
     let grant = client(&args.connection, global)?.change_registry_grant(&args.registry, &change).await?;
     let [hosts, projects] = subjects(&grant);
     output::line(&format!(
         "registry/{} granted to hosts {hosts} and projects {projects}",
-        safe(&grant.registry)
+        sanitize(&grant.registry)
     ))
 }
 
 /// The hosts and the projects of a grant, as the flags take them.
 fn subjects(grant: &RegistryGrant) -> [String; 2] {
     [&grant.hosts, &grant.projects]
-        .map(|it| if it.is_empty() { "(none)".to_owned() } else { safe(&it.join(",")) })
+        .map(|it| if it.is_empty() { "(none)".to_owned() } else { sanitize(&it.join(",")) })
 }
 
 async fn rm(args: &RegistriesRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let list = client.registries().await?;
-    let name = safe(&args.registry);
+    let name = sanitize(&args.registry);
     if !list.items.iter().any(|one| one.registry == args.registry) {
         return Err(Failure::new(Kind::NotFound, format!("no credential found for {name}")));
     }
     let plan = format!("Remove the credential for {name}: hosts will pull without it.");
-    if agree(args.consent, &plan)? {
+    if confirm_changes(args.consent, &plan)? {
         client.remove_registry(&args.registry).await?;
         output::line(&format!("registry/{name} removed"))?;
     }

@@ -4,68 +4,69 @@ use api::services::{Deployment, Release, Rollback, Scale, Service};
 use api::{Client, ClientError};
 
 use super::services::full_name;
-use super::{counted, deployments, limit, parts};
+use super::{deployments, limit, pluralize, split_project_name};
 use crate::cli::{Global, ServicesRm, ServicesRollback, ServicesScale};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), Failure> {
     let limit = limit(&args.attending)?;
-    let wanted = args.counts.iter().map(|text| wanted(text)).collect::<Result<Vec<_>, _>>()?;
-    if limit.is_none() && wanted.len() > 1 {
+    let targets = args.counts.iter().map(|text| parse_count(text)).collect::<Result<Vec<_>, _>>()?;
+    if limit.is_none() && targets.len() > 1 {
         return Err(Failure::usage(
             "--no-wait cannot be used with several services, which are scaled one at a time",
         ));
     }
     let client = client(&args.connection, global)?;
     let mut plan = Vec::new();
-    for (project, name, count) in &wanted {
+    for (project, name, count) in &targets {
         let service = client.service(project, name).await?;
-        plan.push(scaled(&service, *count));
-        if let Some(words) = shared(&service, *count) {
-            output::warning(&words);
+        plan.push(scale_plan(&service, *count));
+        if let Some(warning) = shared_volume_warning(&service, *count) {
+            output::warning(&warning);
         }
     }
-    if !agree(args.consent, &plan.join("\n"))? {
+    if !confirm_changes(args.consent, &plan.join("\n"))? {
         return Ok(());
     }
-    for (project, name, count) in wanted {
-        let begun = client.scale(project, name, Scale { replicas: count }).await?;
-        let nothing = format!("{project}/{name} already has {}", replicas(count));
-        deployments::finish(&client, args.output.format, begun, &nothing, limit).await?;
+    for (project, name, count) in targets {
+        let started = client.scale(project, name, Scale { replicas: count }).await?;
+        let unchanged_message = format!("{project}/{name} already has {}", replicas(count));
+        deployments::finish(&client, args.output.format, started, &unchanged_message, limit).await?;
     }
     Ok(())
 }
 
-/// Reads `PROJECT/SERVICE=COUNT`.
-fn wanted(text: &str) -> Result<(&str, &str, u32), Failure> {
-    let wrong = || Failure::usage(format!("invalid replica count {text:?}; use PROJECT/SERVICE=COUNT"));
-    let (service, count) = text.split_once('=').ok_or_else(wrong)?;
-    let (project, name) = parts(service, "service")?;
-    Ok((project, name, count.parse().map_err(|_| wrong())?))
+/// Parses `PROJECT/SERVICE=COUNT`.
+fn parse_count(text: &str) -> Result<(&str, &str, u32), Failure> {
+    let invalid = || Failure::usage(format!("invalid replica count {text:?}; use PROJECT/SERVICE=COUNT"));
+    let (service, count) = text.split_once('=').ok_or_else(invalid)?;
+    let (project, name) = split_project_name(service, "service")?;
+    Ok((project, name, count.parse().map_err(|_| invalid())?))
 }
 
 fn replicas(count: u32) -> String {
-    counted(usize::try_from(count).unwrap_or(usize::MAX), "replica", "replicas")
+    pluralize(usize::try_from(count).unwrap_or(usize::MAX), "replica", "replicas")
 }
 
-fn scaled(service: &Service, count: u32) -> String {
+fn scale_plan(service: &Service, count: u32) -> String {
     format!("Scale {} from {} to {}.", full_name(service), service.wanted, replicas(count))
 }
 
-/// What more replicas have to do with each other.
-fn shared(service: &Service, count: u32) -> Option<String> {
+/// Warns if scaling up makes replicas share volumes.
+fn shared_volume_warning(service: &Service, count: u32) -> Option<String> {
     let volumes: Vec<&str> = service.volumes.iter().map(String::as_str).collect();
     let host = service.replicas.first().map(|replica| replica.host.as_str());
-    let words = model::service::shared_volumes(count, &volumes, host).filter(|_| count > service.wanted)?;
-    Some(safe(&format!("{}: {words}", full_name(service))))
+    let warning =
+        model::service::shared_volumes_warning(count, &volumes, host).filter(|_| count > service.wanted)?;
+    Some(sanitize(&format!("{}: {warning}", full_name(service))))
 }
 
 pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<(), Failure> {
     let limit = limit(&args.attending)?;
-    let (project, name) = parts(&args.service, "service")?;
+    let (project, name) = split_project_name(&args.service, "service")?;
     let client = client(&args.connection, global)?;
     let releases = client.releases(project, name).await?.items;
     let current = releases.iter().find(|release| release.current);
@@ -74,25 +75,29 @@ pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<
         None => earlier(&releases).find(|release| release.served),
     };
     let target = target.ok_or_else(|| {
-        let (what, next) = match args.to {
+        let (subject, next) = match args.to {
             Some(number) => (format!("release {number}"), "lists them."),
             None => (
                 "earlier successful release".to_owned(),
                 "lists all releases; choose one with --to, or deploy different files.",
             ),
         };
-        Failure::new(Kind::NotFound, format!("{project}/{name} has no {what}"))
+        Failure::new(Kind::NotFound, format!("{project}/{name} has no {subject}"))
             .hint(format!("muster services releases {project}/{name} {next}"))
     })?;
-    let from = current.map_or_else(String::new, |release| format!(" from {}", told(release)));
-    let plan = format!("Roll {project}/{name} back{from} to {}{}.", told(target), never(&releases, target));
-    if !agree(args.consent, &plan)? {
+    let from = current.map_or_else(String::new, |release| format!(" from {}", describe(release)));
+    let plan = format!(
+        "Roll {project}/{name} back{from} to {}{}.",
+        describe(target),
+        never_served_note(&releases, target)
+    );
+    if !confirm_changes(args.consent, &plan)? {
         return Ok(());
     }
     let to = Rollback { to: Some(target.number), message: args.message.unwrap_or_default() };
-    let begun = client.roll_back(project, name, &to).await?;
-    let nothing = format!("{project}/{name} already runs {}", told(target));
-    deployments::finish(&client, args.output.format, begun, &nothing, limit).await
+    let started = client.roll_back(project, name, &to).await?;
+    let unchanged_message = format!("{project}/{name} already runs {}", describe(target));
+    deployments::finish(&client, args.output.format, started, &unchanged_message, limit).await
 }
 
 /// The releases before the current one, newest first.
@@ -101,13 +106,13 @@ fn earlier(releases: &[Release]) -> impl Iterator<Item = &Release> {
     releases.iter().filter(move |release| release.number < current)
 }
 
-/// Which releases are gone past because they never served, or that the target is such a one.
-fn never(releases: &[Release], target: &Release) -> String {
+/// Notes the releases that are skipped because they never served, or that the target itself never served.
+fn never_served_note(releases: &[Release], target: &Release) -> String {
     if !target.served {
         return ", which never served".to_owned();
     }
-    let passed = earlier(releases).filter(|it| it.number > target.number && !it.served);
-    let numbers: Vec<_> = passed.map(|release| release.number.to_string()).collect();
+    let skipped = earlier(releases).filter(|it| it.number > target.number && !it.served);
+    let numbers: Vec<_> = skipped.map(|release| release.number.to_string()).collect();
     match numbers.len() {
         0 => String::new(),
         1 => format!("; release {} never served", numbers.join("")),
@@ -115,8 +120,8 @@ fn never(releases: &[Release], target: &Release) -> String {
     }
 }
 
-fn told(release: &Release) -> String {
-    let (image, replicas) = (safe(&release.image), replicas(release.replicas));
+fn describe(release: &Release) -> String {
+    let (image, replicas) = (sanitize(&release.image), replicas(release.replicas));
     format!("release {} ({image}, {replicas}, {})", release.number, release.created_at)
 }
 
@@ -124,7 +129,7 @@ pub(super) async fn restart(args: &ServicesRm, global: &Global) -> Result<(), Fa
     let plan = |name, replicas| {
         format!("Restart {name}: its {replicas} will be replaced one at a time; its volumes are kept.")
     };
-    act(args, global, plan, Client::restart_service, "no replicas are running").await
+    run_action(args, global, plan, Client::restart_service, "no replicas are running").await
 }
 
 pub(super) async fn stop(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
@@ -134,14 +139,15 @@ pub(super) async fn stop(args: &ServicesRm, global: &Global) -> Result<(), Failu
              project starts it again."
         )
     };
-    act(args, global, plan, Client::stop_service, &format!("{} is already stopped", args.service)).await
+    run_action(args, global, plan, Client::stop_service, &format!("{} is already stopped", args.service))
+        .await
 }
 
 pub(super) async fn start(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
     let plan = |name, _| format!("Start {name} with as many replicas as it last had.");
-    let nothing =
+    let unchanged_message =
         format!("{0} is not stopped; to replace its replicas: muster services restart {0}", args.service);
-    act(args, global, plan, Client::start_service, &nothing).await
+    run_action(args, global, plan, Client::start_service, &unchanged_message).await
 }
 
 pub(super) async fn rm(args: &ServicesRm, global: &Global) -> Result<(), Failure> {
@@ -151,26 +157,26 @@ pub(super) async fn rm(args: &ServicesRm, global: &Global) -> Result<(), Failure
              is still in the Compose files."
         )
     };
-    act(args, global, plan, Client::remove_service, "no replicas are running").await
+    run_action(args, global, plan, Client::remove_service, "no replicas are running").await
 }
 
 /// Confirms an action on one service and follows its deployment. `plan` gets the service's name and replica count.
-async fn act(
+async fn run_action(
     args: &ServicesRm,
     global: &Global,
     plan: impl FnOnce(String, String) -> String,
     begin: impl AsyncFnOnce(&Client, &str, &str) -> Result<Option<Deployment>, ClientError>,
-    nothing: &str,
+    unchanged_message: &str,
 ) -> Result<(), Failure> {
     let limit = limit(&args.attending)?;
-    let (project, name) = parts(&args.service, "service")?;
+    let (project, name) = split_project_name(&args.service, "service")?;
     let client = client(&args.connection, global)?;
     let service = client.service(project, name).await?;
-    if !agree(args.consent, &plan(full_name(&service), replicas(service.wanted)))? {
+    if !confirm_changes(args.consent, &plan(full_name(&service), replicas(service.wanted)))? {
         return Ok(());
     }
-    let begun = begin(&client, project, name).await?;
-    deployments::finish(&client, args.output.format, begun, nothing, limit).await
+    let started = begin(&client, project, name).await?;
+    deployments::finish(&client, args.output.format, started, unchanged_message, limit).await
 }
 
 #[cfg(test)]
@@ -178,10 +184,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_of_replicas_belongs_to_a_service_of_a_project() {
-        assert_eq!(wanted("shop/web=3"), Ok(("shop", "web", 3)));
+    fn replica_count_requires_project_and_service() {
+        assert_eq!(parse_count("shop/web=3"), Ok(("shop", "web", 3)));
         for text in ["shop/web", "web=3", "shop/web=", "shop/web=-1", "shop/web=many"] {
-            let failure = wanted(text).unwrap_err().to_string();
+            let failure = parse_count(text).unwrap_err().to_string();
             assert!(failure.contains("PROJECT/SERVICE"), "{text}: {failure}");
         }
     }

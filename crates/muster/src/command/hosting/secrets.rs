@@ -1,4 +1,4 @@
-//! `muster secrets`: contents go in and never come out again.
+//! `muster secrets`. Secret values are write-only.
 
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
@@ -8,15 +8,15 @@ use api::services::{Secret, SetSecret};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{or_dash, parts};
+use super::{or_dash, split_project_name};
 use crate::cli::{Global, SecretsArgs, SecretsList, SecretsRm, SecretsSet, SecretsVerb};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// The server takes no more.
+/// The server's size limit for a secret.
 const MAX_BYTES: u64 = 512 << 10;
 
 /// Lists, sets and removes secrets.
@@ -32,12 +32,12 @@ pub(crate) fn secrets(args: SecretsArgs, global: &Global) -> Result<(), Failure>
 async fn list(args: &SecretsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
     let Some(project) = args.project.as_deref().or(args.project_flag.as_deref()) else {
-        return Err(which(&client).await?);
+        return Err(missing_project(&client).await?);
     };
     let list = client.secrets(project).await?;
     let table = || {
         if list.items.is_empty() {
-            let project = safe(project);
+            let project = sanitize(project);
             return format!("{project} has no secrets. Set one: muster secrets set {project}/NAME");
         }
         let head = ["name", "version", "size", "used by", "set", "by"];
@@ -48,9 +48,9 @@ async fn list(args: &SecretsList, global: &Global) -> Result<(), Failure> {
     })
 }
 
-/// Secrets belong to projects, and none was named.
-async fn which(client: &Client) -> Result<Failure, Failure> {
-    let all: Vec<_> = client.projects().await?.items.iter().map(|project| safe(&project.name)).collect();
+/// The usage error for a missing project, with a hint that lists the existing ones.
+async fn missing_project(client: &Client) -> Result<Failure, Failure> {
+    let all: Vec<_> = client.projects().await?.items.iter().map(|project| sanitize(&project.name)).collect();
     let failure = Failure::usage("a project is required");
     Ok(match all.is_empty() {
         true => failure.hint("No projects yet; muster secrets set PROJECT/NAME creates one with a secret."),
@@ -60,17 +60,17 @@ async fn which(client: &Client) -> Result<Failure, Failure> {
 
 fn row(secret: &Secret) -> Vec<String> {
     vec![
-        safe(&secret.name),
+        sanitize(&secret.name),
         secret.version.to_string(),
         format!("{} bytes", secret.size_bytes),
         or_dash(Some(&secret.used_by.join(", "))),
         secret.created_at.clone(),
-        safe(&secret.created_by),
+        sanitize(&secret.created_by),
     ]
 }
 
 async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
-    let (project, name) = parts(&args.secret, "name")?;
+    let (project, name) = split_project_name(&args.secret, "name")?;
     let client = client(&args.connection, global)?;
     let content = read_secret(&args.secret, args.from_file.as_deref())?;
     if model::service::has_byte_order_mark(&content) {
@@ -82,18 +82,18 @@ async fn set(args: &SecretsSet, global: &Global) -> Result<(), Failure> {
     output::line(&format!("secret/{project}/{name} set; running services get it on their next deployment"))
 }
 
-/// The bytes as they are: a line end at the end of a file belongs to it. What is typed has none.
+/// Reads a secret verbatim, including any trailing newline. A value typed at the prompt has none.
 pub(crate) fn read_secret(name: &str, from_file: Option<&Path>) -> Result<Vec<u8>, Failure> {
-    let failed = |what: &str, error: &io::Error| {
+    let failed = |source_name: &str, error: &io::Error| {
         let kind = if error.kind() == io::ErrorKind::NotFound { Kind::NotFound } else { Kind::Failed };
-        Failure::new(kind, format!("cannot read {what}: {error}"))
+        Failure::new(kind, format!("cannot read {source_name}: {error}"))
     };
     let mut bytes = Vec::new();
     match from_file {
         Some(path) => {
-            let what = path.display().to_string();
-            let file = std::fs::File::open(path).map_err(|error| failed(&what, &error))?;
-            file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(|error| failed(&what, &error))?;
+            let source_name = path.display().to_string();
+            let file = std::fs::File::open(path).map_err(|error| failed(&source_name, &error))?;
+            file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(|error| failed(&source_name, &error))?;
         }
         None if io::stdin().is_terminal() => {
             let typed = rpassword::prompt_password(format!("Content of {name}: "));
@@ -112,7 +112,7 @@ pub(crate) fn read_secret(name: &str, from_file: Option<&Path>) -> Result<Vec<u8
 }
 
 async fn rm(args: &SecretsRm, global: &Global) -> Result<(), Failure> {
-    let (project, name) = parts(&args.secret, "name")?;
+    let (project, name) = split_project_name(&args.secret, "name")?;
     let client = client(&args.connection, global)?;
     let list = client.secrets(project).await?;
     let secret = list.items.iter().find(|secret| secret.name == name);
@@ -126,7 +126,7 @@ async fn rm(args: &SecretsRm, global: &Global) -> Result<(), Failure> {
             secret.used_by.join(", ")
         ),
     };
-    if agree(args.consent, &format!("Remove secret {project}/{name}: {users}."))? {
+    if confirm_changes(args.consent, &format!("Remove secret {project}/{name}: {users}."))? {
         client.remove_secret(project, name).await?;
         output::line(&format!("secret/{project}/{name} removed: {users}"))?;
     }

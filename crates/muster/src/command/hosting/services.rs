@@ -1,19 +1,18 @@
-//! `muster services` and `muster ps`: services, their releases and replicas. Changing them is [`super::scale`].
+//! `muster services` and `muster ps`: services, their releases and replicas. Changes are in `super::scale`.
 
 use api::services::{Replica, Service};
 use serde::Serialize;
 
-use super::{or_dash, page, parts, scale, watched};
+use super::{key_value_lines, or_dash, print_or_watch, scale, split_project_name};
 use crate::cli::{Global, ServicesArgs, ServicesList, ServicesShow, ServicesVerb};
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// The columns of a list of services.
-pub(super) const HEAD: [&str; 7] = ["service", "state", "ready", "release", "image", "ports", "hosts"];
+/// Columns of the service table.
+pub(super) const COLUMNS: [&str; 7] = ["service", "state", "ready", "release", "image", "ports", "hosts"];
 
-/// Works on services.
 pub(crate) fn services(args: ServicesArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
     match args.verb {
@@ -32,12 +31,12 @@ pub(crate) fn services(args: ServicesArgs, global: &Global) -> Result<(), Failur
 
 async fn list(args: &ServicesList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    watched(&client, args.watch, async || {
+    print_or_watch(&client, args.watch, async || {
         let mut list = client.services(args.project()).await?;
         list.items.sort_by(|one, other| (&one.project, &one.name).cmp(&(&other.project, &other.name)));
         let table = || match list.items.is_empty() {
             true => "No services yet. Deploy one: muster deploy --file compose.yaml".to_owned(),
-            false => output::table(&HEAD, list.items.iter().map(service_row)),
+            false => output::table(&COLUMNS, list.items.iter().map(service_row)),
         };
         output::value(args.output.format, &list, table, || list.items.iter().map(full_name).collect())
     })
@@ -45,41 +44,41 @@ async fn list(args: &ServicesList, global: &Global) -> Result<(), Failure> {
 }
 
 pub(super) fn full_name(service: &Service) -> String {
-    format!("{}/{}", safe(&service.project), safe(&service.name))
+    format!("{}/{}", sanitize(&service.project), sanitize(&service.name))
 }
 
 pub(super) fn service_row(service: &Service) -> Vec<String> {
     let hosts: std::collections::BTreeSet<_> =
-        service.replicas.iter().map(|replica| safe(&replica.host)).collect();
+        service.replicas.iter().map(|replica| sanitize(&replica.host)).collect();
     vec![
         full_name(service),
         service.state.clone(),
         format!("{}/{}", service.ready, service.wanted),
         service.release.map_or_else(|| "-".to_owned(), |number| number.to_string()),
-        safe(&service.image),
+        sanitize(&service.image),
         or_dash(Some(&service.ports.join(", "))),
         or_dash(Some(&hosts.into_iter().collect::<Vec<_>>().join(", "))),
     ]
 }
 
 async fn show(args: &ServicesShow, global: &Global) -> Result<(), Failure> {
-    let (project, name) = parts(&args.service, "service")?;
+    let (project, name) = split_project_name(&args.service, "service")?;
     let service = client(&args.connection, global)?.service(project, name).await?;
     output::value(args.output.format, &service, || details(&service), || vec![full_name(&service)])
 }
 
 fn details(service: &Service) -> String {
-    let head = page(&[
+    let head = key_value_lines(&[
         ("service", full_name(service)),
         ("id", service.id.clone()),
         ("state", format!("{}, {} of {} replicas ready", service.state, service.ready, service.wanted)),
         ("waits for", or_dash(service.waits_for.as_deref())),
         ("release", service.release.map_or_else(|| "-".to_owned(), |number| number.to_string())),
-        ("image", safe(&service.image)),
+        ("image", sanitize(&service.image)),
         ("ports", or_dash(Some(&service.ports.join(", ")))),
     ]);
     if service.replicas.is_empty() && service.release.is_none() {
-        let project = safe(&service.project);
+        let project = sanitize(&service.project);
         return format!(
             "{head}\n\nThe service has never run; see why with muster deployments list -p {project}."
         );
@@ -90,13 +89,13 @@ fn details(service: &Service) -> String {
     let mut text = format!("{head}\n\n{}", replicas(service.replicas.iter()));
     for replica in service.replicas.iter().filter(|replica| !replica.last_lines.is_empty()) {
         text.push_str(&format!("\n\nlast output of {}", label(replica)));
-        text.extend(replica.last_lines.iter().map(|line| format!("\n  {}", safe(line))));
+        text.extend(replica.last_lines.iter().map(|line| format!("\n  {}", sanitize(line))));
     }
     text
 }
 
 async fn releases(args: &ServicesShow, global: &Global) -> Result<(), Failure> {
-    let (project, name) = parts(&args.service, "service")?;
+    let (project, name) = split_project_name(&args.service, "service")?;
     let list = client(&args.connection, global)?.releases(project, name).await?;
     let table = || {
         let rows = list.items.iter().map(|release| {
@@ -107,11 +106,11 @@ async fn releases(args: &ServicesShow, global: &Global) -> Result<(), Failure> {
             };
             vec![
                 format!("{}{current}", release.number),
-                safe(&release.image),
+                sanitize(&release.image),
                 release.created_at.clone(),
-                safe(&release.author),
-                safe(&release.message),
-                release.changes.iter().map(|change| safe(change)).collect::<Vec<_>>().join("; "),
+                sanitize(&release.author),
+                sanitize(&release.message),
+                release.changes.iter().map(|change| sanitize(change)).collect::<Vec<_>>().join("; "),
             ]
         });
         output::table(&["release", "image", "made", "by", "message", "changes"], rows)
@@ -121,7 +120,7 @@ async fn releases(args: &ServicesShow, global: &Global) -> Result<(), Failure> {
     })
 }
 
-/// What `muster ps` prints for programs.
+/// Machine-readable output of `muster ps`.
 #[derive(Serialize)]
 struct Replicas<'a> {
     items: Vec<&'a Replica>,
@@ -131,7 +130,7 @@ struct Replicas<'a> {
 pub(crate) fn ps(args: &ServicesList, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(async {
         let client = client(&args.connection, global)?;
-        watched(&client, args.watch, async || {
+        print_or_watch(&client, args.watch, async || {
             let list = client.services(args.project()).await?;
             let mut items: Vec<_> = list.items.iter().flat_map(|service| &service.replicas).collect();
             items.sort_by_key(|one| (&one.project, &one.service, one.number));
@@ -149,7 +148,7 @@ pub(crate) fn ps(args: &ServicesList, global: &Global) -> Result<(), Failure> {
 }
 
 fn label(replica: &Replica) -> String {
-    format!("{}/{}-{}", safe(&replica.project), safe(&replica.service), replica.number)
+    format!("{}/{}-{}", sanitize(&replica.project), sanitize(&replica.service), replica.number)
 }
 
 fn replicas<'a>(replicas: impl Iterator<Item = &'a Replica>) -> String {
@@ -162,15 +161,15 @@ fn replicas<'a>(replicas: impl Iterator<Item = &'a Replica>) -> String {
 fn replica_row(replica: &Replica) -> Vec<String> {
     let phase =
         (replica.phase != "serving" && replica.phase != replica.state).then_some(replica.phase.as_str());
-    // What a host said before it went away is not what is true now.
-    let away = (!replica.host_online && replica.state != "stranded").then_some("host offline");
+    // An offline host's last report may be stale.
+    let offline = (!replica.host_online && replica.state != "stranded").then_some("host offline");
     let state =
-        [Some(replica.state.as_str()), phase, away].into_iter().flatten().collect::<Vec<_>>().join(", ");
+        [Some(replica.state.as_str()), phase, offline].into_iter().flatten().collect::<Vec<_>>().join(", ");
     let exit = replica.exit_code.map(|code| format!("exit code {code}"));
     vec![
         label(replica),
         state,
-        safe(&replica.host),
+        sanitize(&replica.host),
         replica.release.to_string(),
         replica.restarts.to_string(),
         or_dash(replica.started_at.as_deref()),

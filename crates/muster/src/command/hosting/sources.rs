@@ -7,18 +7,17 @@ use api::Client;
 use api::services::git::{ApproveCommit, SetSource, Source};
 use tokio::time::Instant;
 
-use super::{limit, or_dash, page};
+use super::{key_value_lines, limit, or_dash};
 use crate::cli::sources::{NamedSource, SourcesArgs, SourcesSet, SourcesVerb};
 use crate::cli::{Format, Global};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::files::secret_text;
 use crate::command::rollout::duration;
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Works on Git sources.
 pub(crate) fn sources(args: SourcesArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(run(args.verb, global))
 }
@@ -60,18 +59,18 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
             {
                 let text =
                     format!("nothing was approved: source/{name} is {} at {}", source.state, tip(&source));
-                return Err(Failure::new(Kind::Conflict, safe(&text)));
+                return Err(Failure::new(Kind::Conflict, sanitize(&text)));
             }
-            let effects: Vec<_> = source.reasons.iter().map(|it| format!("  ! {}", safe(it))).collect();
-            if !agree(consent, &format!("Deploy {}:\n{}", tip(&source), effects.join("\n")))? {
+            let effects: Vec<_> = source.reasons.iter().map(|it| format!("  ! {}", sanitize(it))).collect();
+            if !confirm_changes(consent, &format!("Deploy {}:\n{}", tip(&source), effects.join("\n")))? {
                 return Ok(());
             }
             follow(&client, client.approve_commit(&name, &approval).await?, output.format, limit).await
         }
         SourcesVerb::Rm { name, consent, connection } => {
             let client = client(&connection, global)?;
-            let name = safe(&client.source(&name).await?.name);
-            if agree(
+            let name = sanitize(&client.source(&name).await?.name);
+            if confirm_changes(
                 consent,
                 &format!("Remove source {name} and its credentials; what it deployed keeps running."),
             )? {
@@ -86,11 +85,16 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
 async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
     let (mut new, NamedSource { name, output, connection }) = (SetSource::default(), args.source);
     let settings = &mut new.settings;
-    (settings.url, settings.branch, settings.path) =
-        (args.repository, args.branch, args.path.unwrap_or_default());
-    (settings.project, settings.files, settings.profiles) = (args.project, args.files, args.profile);
-    (settings.username, settings.ca, settings.known_hosts) =
-        (args.git_user, read(args.git_ca)?, read(args.known_hosts)?);
+    settings.url = args.repository;
+    settings.branch = args.branch;
+    settings.path = args.path.unwrap_or_default();
+    settings.project = args.project;
+    settings.files = args.files;
+    settings.profiles = args.profile;
+    settings.username = args.git_user;
+    settings.ca = read(args.git_ca)?;
+    settings.known_hosts = read(args.known_hosts)?;
+
     if args.configs {
         "configs".clone_into(&mut settings.kind);
     }
@@ -98,12 +102,13 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
         "off" => 0,
         text => u32::try_from(duration("poll", text)?.as_secs()).unwrap_or(u32::MAX),
     };
-    (new.token, new.ssh_key) = (read(args.git_token_file)?, read(args.ssh_key)?);
+    new.token = read(args.git_token_file)?;
+    new.ssh_key = read(args.ssh_key)?;
     new.new_hook_secret = args.new_hook_secret;
     let saved = client(&connection, global)?.set_source(&name, &new).await?;
     let text = || {
         let hook = saved.secret.as_deref().map(|secret| {
-            let (url, secret) = (safe(&saved.source.hook_url), safe(secret));
+            let (url, secret) = (sanitize(&saved.source.hook_url), sanitize(secret));
             format!("\nTo deploy on push, add this webhook to the repository. The secret is shown once.\n  URL     {url}\n  Secret  {secret}")
         });
         format!("source/{name} set and syncing; see muster sources show {name}{}", hook.unwrap_or_default())
@@ -113,7 +118,7 @@ async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
 
 fn read(path: Option<PathBuf>) -> Result<Option<String>, Failure> {
     let Some(path) = path else { return Ok(None) };
-    let name = safe(&path.display().to_string());
+    let name = sanitize(&path.display().to_string());
     if name == "-" {
         return secret_text(std::io::stdin(), "standard input").map(Some);
     }
@@ -121,7 +126,7 @@ fn read(path: Option<PathBuf>) -> Result<Option<String>, Failure> {
     secret_text(file, &name).map(Some)
 }
 
-/// Waits for the outcome of a sync, unless there is no limit.
+/// Waits for the outcome of a sync. With `limit` of `None`, prints the source without waiting.
 async fn follow(
     client: &Client,
     mut source: Source,
@@ -129,14 +134,14 @@ async fn follow(
     limit: Option<Duration>,
 ) -> Result<(), Failure> {
     let Some(limit) = limit else { return show(format, &source) };
-    let began = Instant::now();
-    while matches!(source.state.as_str(), "syncing" | "deploying") && began.elapsed() < limit {
+    let started = Instant::now();
+    while matches!(source.state.as_str(), "syncing" | "deploying") && started.elapsed() < limit {
         tokio::time::sleep(Duration::from_millis(500)).await;
         source = client.source(&source.name).await?;
     }
     show(format, &source)?;
-    let name = safe(&source.name);
-    let failure = |kind, what: &str| Failure::new(kind, format!("source/{name} {what}"));
+    let name = sanitize(&source.name);
+    let failure = |kind, status: &str| Failure::new(kind, format!("source/{name} {status}"));
     match source.state.as_str() {
         "synced" => Ok(()),
         "syncing" | "deploying" => Err(failure(Kind::TimedOut, "has not finished; it continues")),
@@ -153,7 +158,7 @@ fn short(commit: Option<&str>) -> String {
 }
 
 fn tip(source: &Source) -> String {
-    format!("{} {}", short(source.commit.as_deref()), safe(source.subject.as_deref().unwrap_or_default()))
+    format!("{} {}", short(source.commit.as_deref()), sanitize(source.subject.as_deref().unwrap_or_default()))
 }
 
 fn target(source: &Source) -> String {
@@ -161,32 +166,38 @@ fn target(source: &Source) -> String {
         .settings
         .project
         .as_ref()
-        .map_or_else(|| "configs".to_owned(), |it| format!("project/{}", safe(it)))
+        .map_or_else(|| "configs".to_owned(), |it| format!("project/{}", sanitize(it)))
 }
 
 fn row(source: &Source) -> Vec<String> {
-    vec![safe(&source.name), target(source), safe(&source.settings.branch), safe(&source.state), tip(source)]
+    vec![
+        sanitize(&source.name),
+        target(source),
+        sanitize(&source.settings.branch),
+        sanitize(&source.state),
+        tip(source),
+    ]
 }
 
 fn show(format: Format, source: &Source) -> Result<(), Failure> {
     let text = || {
         let mut lines = vec![
-            ("name", safe(&source.name)),
-            ("repository", safe(&source.settings.url)),
-            ("branch", safe(&source.settings.branch)),
+            ("name", sanitize(&source.name)),
+            ("repository", sanitize(&source.settings.url)),
+            ("branch", sanitize(&source.settings.branch)),
             ("path", or_dash(Some(&source.settings.path))),
             ("deploys", target(source)),
-            ("state", safe(&source.state)),
+            ("state", sanitize(&source.state)),
             ("commit", tip(source)),
             ("last synced", short(source.synced_commit.as_deref())),
             ("last checked", or_dash(source.checked_at.as_deref())),
-            ("hook", safe(&source.hook_url)),
+            ("hook", sanitize(&source.hook_url)),
         ];
-        lines.extend(source.deployment.iter().map(|it| ("deployment", safe(it))));
-        lines.extend(source.assignments.iter().map(|it| ("assignment", safe(it))));
-        lines.extend(source.reasons.iter().map(|it| ("reason", safe(it))));
-        lines.extend(source.warnings.iter().map(|it| ("warning", safe(it))));
-        page(&lines)
+        lines.extend(source.deployment.iter().map(|it| ("deployment", sanitize(it))));
+        lines.extend(source.assignments.iter().map(|it| ("assignment", sanitize(it))));
+        lines.extend(source.reasons.iter().map(|it| ("reason", sanitize(it))));
+        lines.extend(source.warnings.iter().map(|it| ("warning", sanitize(it))));
+        key_value_lines(&lines)
     };
     output::value(format, source, text, || vec![source.name.clone()])
 }

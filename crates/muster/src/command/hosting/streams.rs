@@ -1,4 +1,4 @@
-//! `muster exec` and `muster port-forward`: what both need to open a stream.
+//! Shared code for opening the streams of `muster exec` and `muster port-forward`.
 
 mod exec;
 mod port_forward;
@@ -12,11 +12,11 @@ use crate::failure::{Failure, Kind};
 pub(crate) use exec::exec;
 pub(crate) use port_forward::port_forward;
 
-/// The most bytes in one message to the server.
-const CHUNK: usize = 32 << 10;
+/// Maximum payload size of one message to the server.
+const CHUNK_SIZE: usize = 32 << 10;
 
 async fn open(client: &Client, target: &Target, request: &StreamRequest) -> Result<OpenStream, Failure> {
-    let (project, service) = super::parts(&target.service, "service")?;
+    let (project, service) = super::split_project_name(&target.service, "service")?;
     client.open_stream(project, service, request).await.map_err(failure)
 }
 

@@ -1,26 +1,29 @@
-//! What `muster builds` and `muster jobs` share: listing tasks, following their logs, and cancelling them.
+//! Shared by `muster builds` and `muster jobs`: listing tasks, following their logs, and cancelling them.
 
 use std::time::Duration;
 
 use api::Client;
 use api::tasks::{Task, TaskQuery};
 
-use super::{or_dash, page};
+use super::{key_value_lines, or_dash};
 use crate::cli::Global;
 use crate::cli::jobs::{TaskCancel, TaskList, TaskLogs, TaskShow};
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// How often a log is polled.
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Lists tasks of some kinds, or says `empty`.
+/// Lists tasks of the given kinds, or prints `empty` if there are none.
 pub(super) async fn list(kinds: &str, empty: &str, args: &TaskList, global: &Global) -> Result<(), Failure> {
     let mut query = TaskQuery::default();
     let mut names = args.filter.iter().flat_map(|it| it.splitn(3, '/')).map(str::to_owned);
-    (query.project, query.service, query.name) = (names.next(), names.next(), names.next());
-    (query.kind, query.limit) = (Some(kinds.to_owned()), Some(args.limit));
+    query.project = names.next();
+    query.service = names.next();
+    query.name = names.next();
+    query.kind = Some(kinds.to_owned());
+    query.limit = Some(args.limit);
+
     let list = client(&args.connection, global)?.tasks(&query).await?;
     let row = |it: &Task| {
         let result = it.error.as_deref().or(it.image.as_deref()).and_then(|it| it.lines().next());
@@ -46,7 +49,7 @@ pub(super) async fn list(kinds: &str, empty: &str, args: &TaskList, global: &Glo
 
 fn title(task: &Task) -> String {
     let name = task.name.as_ref().map(|it| format!("/{it}")).unwrap_or_default();
-    safe(&format!("{}/{}{name}", task.project, task.service))
+    sanitize(&format!("{}/{}{name}", task.project, task.service))
 }
 
 pub(super) async fn show(args: &TaskShow, global: &Global) -> Result<(), Failure> {
@@ -68,8 +71,8 @@ pub(super) async fn show(args: &TaskShow, global: &Global) -> Result<(), Failure
         ("kind", task.kind.clone()),
         ("state", task.state.clone()),
     ];
-    lines.extend(optional.into_iter().filter_map(|(name, value)| Some((name, safe(&value?)))));
-    output::value(args.output.format, &task, || page(&lines), || vec![task.id.clone()])
+    lines.extend(optional.into_iter().filter_map(|(name, value)| Some((name, sanitize(&value?)))));
+    output::value(args.output.format, &task, || key_value_lines(&lines), || vec![task.id.clone()])
 }
 
 pub(super) async fn logs(args: &TaskLogs, global: &Global) -> Result<(), Failure> {
@@ -84,11 +87,11 @@ pub(super) async fn cancel(args: &TaskCancel, global: &Global) -> Result<(), Fai
 
 /// Copies a task's log to standard error until the task ends.
 pub(super) async fn follow(client: &Client, id: &str) -> Result<Task, Failure> {
-    follow_as(client, id, "").await
+    follow_with_prefix(client, id, "").await
 }
 
-/// The same, with a prefix on every line.
-pub(super) async fn follow_as(client: &Client, id: &str, prefix: &str) -> Result<Task, Failure> {
+/// Like `follow`, with a prefix on every line.
+pub(super) async fn follow_with_prefix(client: &Client, id: &str, prefix: &str) -> Result<Task, Failure> {
     let print = |line: &str| {
         output::note(&format!("{prefix}{line}"));
         Ok(())
@@ -110,21 +113,22 @@ pub(super) async fn read_log(
                 if !std::mem::replace(&mut unreachable, true) {
                     output::warning(&format!("{error}; retrying"));
                 }
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
-            answer => answer?,
+            response => response?,
         };
-        (offset, unreachable) = (log.next_offset, false);
+        offset = log.next_offset;
+        unreachable = false;
         pending += &log.text;
         let done = log.complete || (!follow && log.text.is_empty());
-        let whole = if done { pending.len() } else { pending.rfind('\n').map_or(0, |it| it + 1) };
-        pending.drain(..whole).as_str().lines().try_for_each(|line| print(&printable(line)))?;
+        let complete_len = if done { pending.len() } else { pending.rfind('\n').map_or(0, |it| it + 1) };
+        pending.drain(..complete_len).as_str().lines().try_for_each(|line| print(&printable(line)))?;
         if done {
             return Ok(log.task);
         }
         if log.text.is_empty() {
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -138,7 +142,7 @@ fn printable(line: &str) -> String {
         .chain(rest)
         .collect::<String>()
         .split('\t')
-        .map(safe)
+        .map(sanitize)
         .collect::<Vec<_>>()
         .join("\t")
 }
@@ -148,11 +152,11 @@ pub(super) fn require_success(task: &Task) -> Result<(), Failure> {
     if task.state == "succeeded" {
         return Ok(());
     }
-    let what = if task.kind == "build" { "build" } else { "run" };
-    let why = task.error.as_deref().unwrap_or(&task.state);
+    let noun = if task.kind == "build" { "build" } else { "run" };
+    let reason = task.error.as_deref().unwrap_or(&task.state);
     Err(Failure::new(
         Kind::Failed,
-        safe(&format!("{what} {} of {} did not succeed: {why}", task.id, title(task))),
+        sanitize(&format!("{noun} {} of {} did not succeed: {reason}", task.id, title(task))),
     ))
 }
 

@@ -5,20 +5,20 @@ use api::services::telemetry::{AppTelemetry, SetAppTelemetry};
 use api::tokens::NewAgentToken;
 
 use super::domains::rules::secrets;
-use super::{or_dash, page};
+use super::{key_value_lines, or_dash};
 use crate::cli::Global;
 use crate::cli::telemetry::{TelemetryArgs, TelemetrySet, TelemetryVerb};
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// A replaced container is a new agent, so the old one is forgotten after this long.
 const AGENT_EXPIRY_SECONDS: u64 = 3600;
 
 pub(crate) fn telemetry(args: TelemetryArgs, global: &Global) -> Result<(), Failure> {
     runtime()?.block_on(async {
-        let (format, shown) = match args.verb {
+        let (format, settings) = match args.verb {
             TelemetryVerb::Show { output, connection } => {
                 (output.format, client(&connection, global)?.app_telemetry().await?)
             }
@@ -26,7 +26,7 @@ pub(crate) fn telemetry(args: TelemetryArgs, global: &Global) -> Result<(), Fail
                 (args.output.format, set(&client(&args.connection, global)?, args).await?)
             }
         };
-        output::value(format, &shown, || details(&shown), || shown.projects.clone())
+        output::value(format, &settings, || details(&settings), || settings.projects.clone())
     })
 }
 
@@ -40,12 +40,15 @@ async fn set(client: &Client, args: TelemetrySet) -> Result<AppTelemetry, Failur
     let mut change = SetAppTelemetry::default();
     change.headers =
         (args.no_headers || !values.is_empty()).then(|| args.header.into_iter().zip(values).collect());
-    (change.endpoint, change.image, change.executable) = (args.endpoint, args.image, args.executable);
+    change.endpoint = args.endpoint;
+    change.image = args.image;
+    change.executable = args.executable;
     if !args.new_token && client.app_telemetry().await?.endpoint.is_some() {
         return Ok(client.set_app_telemetry(&change).await?);
     }
     let mut token = NewAgentToken::default();
-    (token.label, token.agent_expiry_seconds) = ("app telemetry".to_owned(), Some(AGENT_EXPIRY_SECONDS));
+    token.label = "app telemetry".to_owned();
+    token.agent_expiry_seconds = Some(AGENT_EXPIRY_SECONDS);
     token.agent_labels.insert("role".to_owned(), "app-telemetry".to_owned());
     let token = client.create_agent_token(&token).await?;
     change.enrolment_token = Some(token.token);
@@ -57,8 +60,8 @@ async fn set(client: &Client, args: TelemetrySet) -> Result<AppTelemetry, Failur
     Ok(result?)
 }
 
-fn details(shown: &AppTelemetry) -> String {
-    let next = match (&shown.endpoint, shown.projects.is_empty()) {
+fn details(settings: &AppTelemetry) -> String {
+    let next = match (&settings.endpoint, settings.projects.is_empty()) {
         (None, _) => "Set a backend: muster telemetry set --endpoint URL",
         (_, true) => "Add `x-muster: {telemetry: true}` to a Compose file and deploy it.",
         (_, false) => {
@@ -66,11 +69,11 @@ fn details(shown: &AppTelemetry) -> String {
         }
     };
     let lines = [
-        ("endpoint", or_dash(shown.endpoint.as_deref())),
-        ("headers", or_dash(Some(&shown.headers.join(", ")))),
-        ("image", safe(&shown.image)),
-        ("executable", safe(&shown.executable)),
-        ("projects", or_dash(Some(&shown.projects.join(", ")))),
+        ("endpoint", or_dash(settings.endpoint.as_deref())),
+        ("headers", or_dash(Some(&settings.headers.join(", ")))),
+        ("image", sanitize(&settings.image)),
+        ("executable", sanitize(&settings.executable)),
+        ("projects", or_dash(Some(&settings.projects.join(", ")))),
     ];
-    format!("{}\n\n{next}", page(&lines))
+    format!("{}\n\n{next}", key_value_lines(&lines))
 }

@@ -4,18 +4,18 @@ use api::Client;
 use api::uploads::BlobList;
 use bundle::Blobs;
 
-use crate::command::progress::Shown;
+use crate::command::progress::ProgressDisplay;
 use crate::failure::Failure;
 
 /// Uploads the blobs that the server does not have, with progress on standard error.
 pub(super) async fn send(client: &Client, mut blobs: Blobs) -> Result<(), Failure> {
     let mut missing = Vec::new();
     for hashes in blobs.keys().cloned().collect::<Vec<_>>().chunks(500) {
-        let answer = client.missing_blobs(&BlobList { items: hashes.to_vec() }).await?;
-        missing.extend(answer.items.iter().filter_map(|hash| blobs.remove_entry(hash)));
+        let response = client.missing_blobs(&BlobList { items: hashes.to_vec() }).await?;
+        missing.extend(response.items.iter().filter_map(|hash| blobs.remove_entry(hash)));
     }
     let total: usize = missing.iter().map(|(_, content)| content.len()).sum();
-    let (mut progress, mut sent) = (Shown::new(), 0);
+    let (mut progress, mut sent) = (ProgressDisplay::new(), 0);
     for (sha256, content) in missing {
         let before = sent;
         sent += content.len();

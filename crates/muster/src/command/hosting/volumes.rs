@@ -7,13 +7,13 @@ use api::Client;
 use api::volumes::{Backup, BackupMode, BackupOptions, BackupRetention, HostVolume, SetBackupSchedule};
 
 use super::{bytes, or_dash};
-use crate::cli::volumes::{How, VolumesArgs, VolumesSchedule, VolumesVerb};
+use crate::cli::volumes::{BackupModeArgs, VolumesArgs, VolumesSchedule, VolumesVerb};
 use crate::cli::{Consent, Format, Global};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// Lists, backs up and restores volumes.
 pub(crate) fn volumes(args: VolumesArgs, global: &Global) -> Result<(), Failure> {
@@ -22,19 +22,25 @@ pub(crate) fn volumes(args: VolumesArgs, global: &Global) -> Result<(), Failure>
             VolumesVerb::List { project, output, connection } => {
                 list(&client(&connection, global)?, project.as_deref(), output.format).await
             }
-            VolumesVerb::Backup { volume, how, wait, output, connection } => {
-                transfers::backup(&client(&connection, global)?, &volume, options(how), &wait, output.format)
-                    .await
+            VolumesVerb::Backup { volume, how: method, wait, output, connection } => {
+                transfers::backup(
+                    &client(&connection, global)?,
+                    &volume,
+                    options(method),
+                    &wait,
+                    output.format,
+                )
+                .await
             }
-            VolumesVerb::Backups { of, output, connection } => {
-                backups(&client(&connection, global)?, of.as_deref(), output.format).await
+            VolumesVerb::Backups { of: filter, output, connection } => {
+                backups(&client(&connection, global)?, filter.as_deref(), output.format).await
             }
             VolumesVerb::Restore(args) => transfers::restore(&client(&args.connection, global)?, args).await,
             VolumesVerb::Schedule(args) => schedule(&client(&args.connection, global)?, args).await,
             VolumesVerb::Unschedule { volume, connection } => {
                 let (project, name) = split(&volume)?;
                 client(&connection, global)?.delete_backup_schedule(project, name).await?;
-                output::line(&format!("volume/{} has no schedule; its backups are kept", safe(&volume)))
+                output::line(&format!("volume/{} has no schedule; its backups are kept", sanitize(&volume)))
             }
             VolumesVerb::Rm { id, consent, connection } => {
                 rm(&client(&connection, global)?, &id, consent).await
@@ -42,13 +48,17 @@ pub(crate) fn volumes(args: VolumesArgs, global: &Global) -> Result<(), Failure>
             VolumesVerb::Targets { verb } => targets::run(verb, global).await,
             VolumesVerb::ExportKey { connection } => {
                 let key = client(&connection, global)?.export_backup_key().await?;
-                output::line(&format!("# public key: {}\n{}", safe(&key.recipient), safe(&key.identity)))
+                output::line(&format!(
+                    "# public key: {}\n{}",
+                    sanitize(&key.recipient),
+                    sanitize(&key.identity)
+                ))
             }
         }
     })
 }
 
-/// The two names of `PROJECT/VOLUME`. The name of an image's volume contains slashes.
+/// Splits `PROJECT/VOLUME`. The name of an image's volume may contain slashes.
 fn split(text: &str) -> Result<(&str, &str), Failure> {
     let names = text.split_once('/').filter(|(project, name)| !project.is_empty() && !name.is_empty());
     names.ok_or_else(|| {
@@ -56,8 +66,8 @@ fn split(text: &str) -> Result<(&str, &str), Failure> {
     })
 }
 
-fn options(how: How) -> BackupOptions {
-    let How { target, mode, dump_command, restore_command, service } = how;
+fn options(method: BackupModeArgs) -> BackupOptions {
+    let BackupModeArgs { target, mode, dump_command, restore_command, service } = method;
     let mode = [BackupMode::Stop, BackupMode::Live, BackupMode::Dump]
         .into_iter()
         .find(|it| mode.as_deref() == Some(it.as_str()));
@@ -66,23 +76,23 @@ fn options(how: How) -> BackupOptions {
 
 /// A time without its fraction of a second.
 fn time(at: &str) -> String {
-    format!("{:.19}Z", safe(at))
+    format!("{:.19}Z", sanitize(at))
 }
 
 async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<(), Failure> {
     let list = client.volumes(project).await?;
-    let name = |it: &HostVolume| safe(&format!("{}/{}", it.project, it.name));
+    let name = |it: &HostVolume| sanitize(&format!("{}/{}", it.project, it.name));
     let row = |it: &HostVolume| {
         let problem = it
             .last_backup
             .as_ref()
             .filter(|it| it.state != "succeeded")
-            .map(|it| format!(" (latest: {})", safe(&it.state)));
+            .map(|it| format!(" (latest: {})", sanitize(&it.state)));
         vec![
             name(it),
-            safe(&it.id),
-            format!("{}{}", safe(&it.host), if it.host_online { "" } else { " (offline)" }),
-            safe(&it.state).replace('_', " "),
+            sanitize(&it.id),
+            format!("{}{}", sanitize(&it.host), if it.host_online { "" } else { " (offline)" }),
+            sanitize(&it.state).replace('_', " "),
             or_dash(it.schedule.as_ref().map(|it| it.cron.as_str())),
             format!(
                 "{}{}",
@@ -101,19 +111,19 @@ async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<
     output::value(format, &list, table, || list.items.iter().map(name).collect())
 }
 
-async fn backups(client: &Client, of: Option<&str>, format: Format) -> Result<(), Failure> {
+async fn backups(client: &Client, filter: Option<&str>, format: Format) -> Result<(), Failure> {
     let (project, volume) =
-        of.and_then(|it| it.split_once('/')).map_or((of, None), |it| (Some(it.0), Some(it.1)));
+        filter.and_then(|it| it.split_once('/')).map_or((filter, None), |it| (Some(it.0), Some(it.1)));
     let list = client.backups(project, volume).await?;
     let row = |it: &Backup| {
         vec![
-            safe(&it.id),
-            safe(&format!("{}/{}", it.project, it.volume)),
+            sanitize(&it.id),
+            sanitize(&format!("{}/{}", it.project, it.volume)),
             time(&it.created_at),
             it.mode.as_str().to_owned(),
-            safe(&it.target),
+            sanitize(&it.target),
             it.size_bytes.map_or_else(|| "-".to_owned(), bytes),
-            safe(
+            sanitize(
                 &[Some(&it.state), it.error.as_ref()]
                     .into_iter()
                     .flatten()
@@ -153,7 +163,7 @@ async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure>
     let schedule = client.set_backup_schedule(&set).await?;
     output::line(&format!(
         "volume/{} scheduled: mode {}, target {}, next backup at {}",
-        safe(&args.volume),
+        sanitize(&args.volume),
         schedule.options.mode.unwrap_or_default().as_str(),
         or_dash(schedule.options.target.as_deref()),
         schedule.next_at.as_deref().map(time).unwrap_or_default()
@@ -163,15 +173,15 @@ async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure>
 async fn rm(client: &Client, id: &str, consent: Consent) -> Result<(), Failure> {
     if id.starts_with("bak_") {
         let Backup { project, volume, created_at, target, .. } = client.backup(id).await?;
-        if agree(
+        if confirm_changes(
             consent,
-            &safe(&format!(
+            &sanitize(&format!(
                 "Delete the backup of {project}/{volume} of {} from {target}.",
                 time(&created_at)
             )),
         )? {
             client.delete_backup(id).await?;
-            output::line(&format!("backup/{} is being deleted", safe(id)))?;
+            output::line(&format!("backup/{} is being deleted", sanitize(id)))?;
         }
         return Ok(());
     }
@@ -183,12 +193,12 @@ async fn rm(client: &Client, id: &str, consent: Consent) -> Result<(), Failure> 
             format!("no volume has the ID {id:?}; see muster volumes list"),
         ));
     };
-    if agree(
+    if confirm_changes(
         consent,
-        &safe(&format!("Delete volume {project}/{name} ({state}) on {host}, with all its data.")),
+        &sanitize(&format!("Delete volume {project}/{name} ({state}) on {host}, with all its data.")),
     )? {
         client.delete_volume(id).await?;
-        output::line(&format!("volume/{} is being deleted", safe(id)))?;
+        output::line(&format!("volume/{} is being deleted", sanitize(id)))?;
     }
     Ok(())
 }

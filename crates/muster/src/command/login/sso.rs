@@ -12,12 +12,12 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use super::ask;
+use super::prompt_line;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// How long the server keeps a sign-in.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// How long the server keeps a pending sign-in.
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn log_in(client: &Client, no_browser: bool) -> Result<Session, Failure> {
     let missing = || Failure::new(Kind::Refused, "single sign-on is not configured on this server");
@@ -26,16 +26,16 @@ pub(super) async fn log_in(client: &Client, no_browser: bool) -> Result<Session,
     let source = rustls::crypto::aws_lc_rs::default_provider().secure_random;
     source.fill(&mut random).map_err(|_| Failure::new(Kind::Failed, "the system has no random numbers"))?;
     let verifier = hex::encode(random);
-    let url = format!("{}?challenge={}", safe(&start), hex::encode(Sha256::digest(&verifier)));
+    let url = format!("{}?challenge={}", sanitize(&start), hex::encode(Sha256::digest(&verifier)));
     let listener = if no_browser { None } else { open_browser(&url).await };
     let code = match listener {
-        Some(listener) => tokio::time::timeout(PATIENCE, receive(listener)).await.map_err(|_| {
+        Some(listener) => tokio::time::timeout(SIGN_IN_TIMEOUT, receive(listener)).await.map_err(|_| {
             Failure::new(Kind::Failed, "the sign-in was not finished within 10 minutes")
                 .hint("If the browser runs on another machine, add --no-browser.")
         })?,
-        None => {
-            ask(&format!("Open this URL in a browser on any machine:\n  {url}\nCode from the browser: "))?
-        }
+        None => prompt_line(&format!(
+            "Open this URL in a browser on any machine:\n  {url}\nCode from the browser: "
+        ))?,
     };
     Ok(client.login_with_sso(&SsoCode { code, verifier }).await?)
 }
@@ -66,12 +66,12 @@ async fn open_browser(url: &str) -> Option<TcpListener> {
     Some(listener)
 }
 
-/// Serves connections side by side, because browsers open some that they never use.
+/// Serves connections concurrently, because browsers open some that they never use.
 async fn receive(listener: TcpListener) -> String {
     let mut requests = JoinSet::new();
     loop {
         tokio::select! {
-            Ok((stream, _)) = listener.accept() => drop(requests.spawn(answer(stream))),
+            Ok((stream, _)) = listener.accept() => drop(requests.spawn(handle_callback(stream))),
             Some(done) = requests.join_next() => if let Ok(Some(code)) = done {
                 return code;
             },
@@ -80,7 +80,7 @@ async fn receive(listener: TcpListener) -> String {
     }
 }
 
-async fn answer(mut stream: TcpStream) -> Option<String> {
+async fn handle_callback(mut stream: TcpStream) -> Option<String> {
     let mut lines = BufReader::new((&mut stream).take(65_536)).lines();
     let request = lines.next_line().await.ok()??;
     // Closing with unread headers would reset the connection.

@@ -2,10 +2,10 @@
 
 use api::assignments::{AssignmentStatus, GateCoverage, RolloutStrategy};
 
-use crate::output::{self, counted, safe};
+use crate::output::{self, pluralize, sanitize};
 
-/// Stage sizes that a plan lists.
-const LISTED: usize = 12;
+/// Maximum number of stage sizes listed in a plan.
+const MAX_LISTED_STAGES: usize = 12;
 
 fn duration(seconds: u64) -> String {
     let units = [(86_400, 'd'), (3600, 'h'), (60, 'm')];
@@ -19,7 +19,7 @@ pub(in crate::command) fn strategy(strategy: &RolloutStrategy) -> String {
     let percents =
         |stages: &Vec<u32>| stages.iter().map(|percent| format!("{percent}%")).collect::<Vec<_>>().join(" ");
     let parts = [
-        ("canary", canary.as_deref().filter(|text| !text.is_empty()).map(safe)),
+        ("canary", canary.as_deref().filter(|text| !text.is_empty()).map(sanitize)),
         ("stages", stages.as_ref().filter(|stages| !stages.is_empty()).map(percents)),
         ("soak", strategy.soak_seconds.map(duration)),
         ("later soak", strategy.later_soak_seconds.map(duration)),
@@ -32,42 +32,43 @@ pub(in crate::command) fn strategy(strategy: &RolloutStrategy) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// The lines of a plan that say how it is rolled out. Empty for a server that does not say.
-pub(in crate::command) fn plan(sizes: &[u64], how: &RolloutStrategy) -> String {
+/// The stage and strategy lines of a plan. Empty if the server does not report stages.
+pub(in crate::command) fn plan(sizes: &[u64], settings: &RolloutStrategy) -> String {
     if sizes.is_empty() {
         return String::new();
     }
-    let listed: Vec<_> = sizes.iter().take(LISTED).map(u64::to_string).collect();
-    let more = if sizes.len() > LISTED { ", …" } else { "" };
-    format!("\nAgents per stage: {}{more}\nStrategy: {}", listed.join(", "), strategy(how))
+    let listed: Vec<_> = sizes.iter().take(MAX_LISTED_STAGES).map(u64::to_string).collect();
+    let more = if sizes.len() > MAX_LISTED_STAGES { ", …" } else { "" };
+    format!("\nAgents per stage: {}{more}\nStrategy: {}", listed.join(", "), strategy(settings))
 }
 
-fn named(gates: &GateCoverage) -> [(&'static str, Option<u64>); 3] {
+fn coverage_by_name(gates: &GateCoverage) -> [(&'static str, Option<u64>); 3] {
     [("health", Some(gates.health)), ("component health", gates.components), ("telemetry", gates.telemetry)]
 }
 
-/// How many agents each gate covers, after a line break. Empty without agents, or for a server that does not say.
+/// How many agents each gate covers, after a line break. Empty if there are no agents or the server does not report
+/// coverage.
 pub(in crate::command) fn gates(gates: Option<&GateCoverage>, validation: &str) -> String {
     let Some(gates) = gates.filter(|gates| gates.agents > 0) else { return String::new() };
-    let covered = named(gates).map(|(name, agents)| match agents {
+    let covered = coverage_by_name(gates).map(|(name, agents)| match agents {
         None => format!("{name} off"),
         Some(0) => format!("{name} NONE of {}", gates.agents),
         Some(agents) => format!("{name} {agents} of {}", gates.agents),
     });
     let validated =
-        gates.validation.map(|agents| format!("; {} {validation}", counted(agents, "agent", "agents")));
+        gates.validation.map(|agents| format!("; {} {validation}", pluralize(agents, "agent", "agents")));
     format!("\nGates cover: {}{}", covered.join(", "), validated.unwrap_or_default())
 }
 
 /// Warns of each gate that is on and covers no agent.
-pub(in crate::command) fn warn_of_blind_gates(gates: &GateCoverage) {
+pub(in crate::command) fn warn_of_uncovered_gates(gates: &GateCoverage) {
     let reasons = [
         "no healthy agent reports its health",
         "no healthy agent reports its components",
         "lost data goes unnoticed; run Collectors under `muster supervisor`, or see `muster connections set --help` for \
          --metrics-to-server, and keep service.telemetry.metrics on",
     ];
-    for ((name, agents), reason) in named(gates).into_iter().zip(reasons) {
+    for ((name, agents), reason) in coverage_by_name(gates).into_iter().zip(reasons) {
         if agents == Some(0) && gates.agents > 0 {
             output::warning(&format!("the {name} gate covers no agent: {reason}"));
         }
@@ -78,7 +79,7 @@ pub(in crate::command) fn warn_of_blind_gates(gates: &GateCoverage) {
 pub(in crate::command) fn stage(one: &AssignmentStatus) -> Option<String> {
     let stage = &one.stage;
     if one.state.ends_with(" back") {
-        let returned = counted(stage.reverted, "agent", "agents");
+        let returned = pluralize(stage.reverted, "agent", "agents");
         let stuck =
             super::note(stage.not_reverted, "not reverted: the server does not have what they ran before");
         return Some(format!("stage {} failed, {returned} reverted{stuck}", stage.number));

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::hosting::started;
-use crate::process::{Place, text};
+use crate::hosting::logged_in_server;
+use crate::process::{Sandbox, text};
 
 const FILES: [(&str, &str); 12] = [
     (
@@ -25,11 +25,11 @@ const FILES: [(&str, &str); 12] = [
 
 #[test]
 fn predefined_variables_work_as_in_docker_compose() {
-    let (place, root) = (
-        Place::new(),
+    let (sandbox, root) = (
+        Sandbox::new(),
         super::directory(&FILES.map(|(path, text)| (path.to_owned(), text.to_owned())).into()),
     );
-    let server = started(&place, &[]);
+    let server = logged_in_server(&sandbox, &[]);
     for (directory, env, args) in [
         ("App", "", ""),
         ("App", "COMPOSE_ENV_FILES=prod.env", ""),
@@ -49,7 +49,7 @@ fn predefined_variables_work_as_in_docker_compose() {
         let env: Vec<_> = env.split(' ').filter_map(|pair| pair.split_once('=')).collect();
         let args: Vec<_> = args.split_whitespace().collect();
         let theirs = super::config(&directory, &args, &env).expect(&case);
-        let output = place
+        let output = sandbox
             .command(&["diff", "-o", "json"])
             .args(args)
             .envs(env)

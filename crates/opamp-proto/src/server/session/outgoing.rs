@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Knowledge, ServerSession};
+use super::{Completeness, ServerSession};
 use crate::capabilities::{AgentCapabilities, ServerCapabilities};
 use crate::moment::Moment;
 use crate::raw::Part;
@@ -15,9 +15,9 @@ use crate::server::offer::{OfferState, Slot};
 use crate::server::{Answer, ConnectionOffer, PackagesOffer, Reply, SessionSettings, Transport};
 use crate::wire::{self, AgentCapabilities as Bit, ServerCapabilities as ServerBit};
 
-/// The most custom messages that wait for one agent.
+/// Maximum number of queued custom messages per agent.
 const MAX_QUEUED: usize = 64;
-/// The most bytes of custom messages that wait for one agent.
+/// Maximum total size of queued custom messages per agent, in bytes.
 const MAX_QUEUED_BYTES: usize = 4 * 1024 * 1024;
 
 /// Why a command or custom message was not queued.
@@ -122,9 +122,9 @@ impl ServerSession {
 
     /// Queues a custom message. Messages are sent in order and at most once; a polling agent gets one per poll.
     pub fn send_custom_message(&mut self, message: &wire::CustomMessage) -> Result<(), SendError> {
-        // A list that is too long to be kept cannot be checked.
-        let announced = self.part(Part::CustomCapabilities).is_some_and(|kept| {
-            let list = kept.whole().and_then(|bytes| wire::CustomCapabilities::decode(bytes).ok());
+        // A list that is too long to be cached cannot be checked.
+        let announced = self.part(Part::CustomCapabilities).is_some_and(|cached| {
+            let list = cached.whole().and_then(|bytes| wire::CustomCapabilities::decode(bytes).ok());
             list.is_none_or(|list| list.capabilities.contains(&message.capability))
         });
         self.require(announced)?;
@@ -139,10 +139,10 @@ impl ServerSession {
 
     /// Like [`Self::poll_answer`], but includes everything else that is due. Call it until it returns `None`.
     pub fn poll_reply(&mut self, now: Moment, settings: &SessionSettings) -> Option<Reply> {
-        let can_send = self.answer_owed || self.can_push();
+        let can_send = self.reply_pending || self.can_push();
         // It is not known which of two agents with one instance_uid would get the reply.
-        let ambiguous = self.duplicate_waits || self.sequence.is_interleaved();
-        if self.outgoing.is_none() || self.leaving || ambiguous || !can_send {
+        let ambiguous = self.duplicate_pending || self.sequence.is_interleaved();
+        if self.outgoing.is_none() || self.disconnecting || ambiguous || !can_send {
             return self.poll_answer(now, settings).map(Reply::from);
         }
         let mut reply = Reply::from(Answer {
@@ -164,7 +164,7 @@ impl ServerSession {
         if !std::mem::replace(&mut outgoing.announced, true) {
             reply.custom_capabilities.clone_from(&outgoing.custom_capabilities);
         }
-        self.answer_owed |= !reply.is_plain();
+        self.reply_pending |= !reply.is_plain();
         match self.poll_answer(now, settings) {
             Some(answer) => Some(Reply { answer, ..reply }),
             None => self.exclusive(reply, settings),
@@ -173,7 +173,7 @@ impl ServerSession {
 
     /// The next message that must be sent alone.
     fn exclusive(&mut self, mut empty: Reply, settings: &SessionSettings) -> Option<Reply> {
-        self.answer_owed = false;
+        self.reply_pending = false;
         if let Some(error) = self.outgoing().error.take() {
             return Some(Reply { error: Some(error), ..empty });
         }
@@ -208,12 +208,12 @@ impl ServerSession {
 
     /// Whether the requested full state may still bring this status.
     fn awaits(&self, status: Part, now: Moment, settings: &SessionSettings) -> bool {
-        let Knowledge::Missing { asked } = self.knowledge else { return false };
+        let Completeness::Missing { requested_at: asked } = self.completeness else { return false };
         self.part(status).is_none() && asked.is_none_or(|asked| now.since(asked) < settings.full_state_pause)
     }
 
     /// Records the hash in a changed status.
-    pub(super) fn take_offer_status(&mut self, part: Part, bytes: &[u8]) {
+    pub(super) fn update_offer_status(&mut self, part: Part, bytes: &[u8]) {
         if part == Part::ConnectionSettingsStatus {
             let status = wire::ConnectionSettingsStatus::decode(bytes).unwrap_or_default();
             self.outgoing().connection.reported(&status.last_connection_settings_hash);
@@ -233,11 +233,11 @@ impl ServerSession {
     }
 
     fn can_push(&self) -> bool {
-        self.transport == Transport::WebSocket && self.greeted && !self.leaving
+        self.transport == Transport::WebSocket && self.capabilities_sent && !self.disconnecting
     }
 
     const fn require(&self, supported: bool) -> Result<(), SendError> {
-        match (self.leaving, supported) {
+        match (self.disconnecting, supported) {
             (true, _) => Err(SendError::Disconnected),
             (false, false) => Err(SendError::Unsupported),
             (false, true) => Ok(()),

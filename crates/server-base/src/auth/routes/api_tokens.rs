@@ -1,4 +1,4 @@
-//! /api/v1/api-tokens: tokens for programs that call this API. Everybody has own ones, administrators see all.
+//! /api/v1/api-tokens: tokens for API clients. Users see their own; administrators see all.
 
 use api::api_tokens::ApiToken;
 use api::scopes::{CreatedScopedApiToken, NewScopedApiToken, ScopedApiToken, ScopedApiTokenList};
@@ -40,37 +40,37 @@ pub(super) async fn create(
     caller: Caller,
     Body(new): Body<NewScopedApiToken>,
 ) -> Result<(StatusCode, Json<CreatedScopedApiToken>), ApiError> {
-    caller.require_person()?;
-    let NewScopedApiToken { label: wanted, role: wanted_role, expires_in, scope, .. } = new;
-    let (label, role) = (label("label", &wanted)?, role("role", &wanted_role)?);
+    caller.require_session()?;
+    let NewScopedApiToken { label: raw_label, role: raw_role, expires_in, scope, .. } = new;
+    let (label, role) = (label("label", &raw_label)?, role("role", &raw_role)?);
     if role > caller.role() {
         let detail = format!("a token's role cannot exceed that of its creator ({})", caller.role());
         return Err(ApiError::unprocessable(Some("role".to_owned()), detail));
     }
     let scope = scope.as_ref().map(scope_from_api).transpose()?.or_else(|| caller.scope().cloned());
-    if caller.scope().zip(scope.as_ref()).is_some_and(|(own, wanted)| !own.contains(wanted)) {
+    if caller.scope().zip(scope.as_ref()).is_some_and(|(own, requested)| !own.contains(requested)) {
         let detail = "a token's scope cannot exceed that of its creator; `muster whoami` shows yours";
         return Err(ApiError::unprocessable(Some("scope".to_owned()), detail));
     }
     check_role(role, scope.as_ref())?;
-    let life = expires_in.map(|text| {
-        parse_duration(&text).filter(|life| !life.is_zero()).ok_or_else(|| {
+    let lifetime = expires_in.map(|text| {
+        parse_duration(&text).filter(|lifetime| !lifetime.is_zero()).ok_or_else(|| {
             let detail = "expires_in must be a duration such as 90s, 15m, 12h or 90d";
             ApiError::unprocessable(Some("expires_in".to_owned()), detail)
         })
     });
-    let (created_at, life) = (clock::now(), life.transpose()?);
+    let (created_at, lifetime) = (clock::now(), lifetime.transpose()?);
     let text = crate::random::bytes().map(ApiTokenText::from_random);
     let text = text.map_err(|error| ApiError::internal(&error))?;
-    let expires_at = life.map(|life| created_at.after(life));
+    let expires_at = lifetime.map(|lifetime| created_at.after(lifetime));
     let owner = caller.user_name().to_owned();
-    let mut told = json!({
+    let mut details = json!({
         "label": label, "role": role.as_str(), "owner": owner, "expires_at": expires_at.map(rfc3339),
     });
     if let Some(scope) = &scope {
-        told["scope"] = json!(scope);
+        details["scope"] = json!(scope);
     }
-    let entry = caller.entry("api-token.create", "api-token").with(None, Some(told));
+    let entry = caller.entry("api-token.create", "api-token").with(None, Some(details));
     let new = store::NewApiToken { label, role, scope, owner, hash: text.hash(), created_at, expires_at };
     let token = context.store.create_api_token(new, entry).await?;
     tracing::info!(token = token.id.0, by = %caller.name(), "API token {} created", token.id);
@@ -92,12 +92,12 @@ pub(super) async fn revoke(
     let number = id.parse().map_err(|_| ApiError::parameter("id", "the token ID must be a number"))?;
     let id = ApiTokenId(number);
     let token = context.store.api_token(id).await?;
-    // Another's token is as good as none to whoever may not see it.
+    // Report a token that the caller may not see as missing.
     if !token.is_some_and(|token| is_visible(&caller, &token)) {
         return Err(ApiError::not_found(format!("there is no API token {id}")));
     }
     context.store.revoke_api_token(id, caller.entry("api-token.revoke", "api-token")).await?;
-    context.access_was_taken();
+    context.notify_access_changed();
     tracing::info!(token = id.0, by = %caller.name(), "API token {id} revoked");
     Ok(StatusCode::NO_CONTENT)
 }

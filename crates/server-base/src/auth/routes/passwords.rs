@@ -1,18 +1,18 @@
-//! Passwords that come with a request: how long they must be, and their hashes.
+//! Length validation and hashing for passwords in requests.
 
 use zeroize::Zeroizing;
 
-use crate::auth::Hashing;
+use crate::auth::HashOutcome;
 use crate::http::context::Context;
 use crate::http::problem::ApiError;
 
-/// Shortest password that is taken, in characters.
+/// Minimum password length, in characters.
 pub(super) const MIN_PASSWORD: usize = 12;
-/// Longest, in bytes: hashing reads all of it.
+/// Maximum password length, in bytes. Bounds the cost of hashing.
 pub(super) const MAX_PASSWORD: usize = 1024;
 
-/// The hash of a new password; `field` names it in a refusal.
-pub(super) async fn hashed(
+/// Validates and hashes a new password. `field` names it in errors.
+pub(super) async fn validate_and_hash(
     context: &Context,
     field: &str,
     password: Zeroizing<String>,
@@ -24,15 +24,15 @@ pub(super) async fn hashed(
         return Err(ApiError::unprocessable(Some(field.to_owned()), detail));
     }
     match context.passwords.hash(password).await {
-        Hashing::Done(hash) => Ok(hash),
-        Hashing::Busy => Err(ApiError::too_many(std::time::Duration::from_secs(2))),
-        Hashing::Failed(error) => Err(ApiError::internal(&error)),
+        HashOutcome::Done(hash) => Ok(hash),
+        HashOutcome::Busy => Err(ApiError::too_many(std::time::Duration::from_secs(2))),
+        HashOutcome::Failed(error) => Err(ApiError::internal(&error)),
     }
 }
 
-/// A password for a person to type once, with its hash.
-pub(super) async fn generated(context: &Context) -> Result<(String, String), ApiError> {
+/// Generates a password and returns it with its hash.
+pub(super) async fn generate_password(context: &Context) -> Result<(String, String), ApiError> {
     let password = crate::random::password().map_err(|error| ApiError::internal(&error))?;
-    let hash = hashed(context, "password", Zeroizing::new(password.clone())).await?;
+    let hash = validate_and_hash(context, "password", Zeroizing::new(password.clone())).await?;
     Ok((password, hash))
 }

@@ -11,20 +11,22 @@ use crate::http::problem::ApiError;
 #[utoipa::path(get, path = "/session/scope", operation_id = "show_session_scope", tag = "access",
     responses((status = OK, description = "The caller's scope.", body = SessionScope)))]
 pub(super) async fn show(caller: Caller) -> Json<SessionScope> {
-    let mut answer = SessionScope::default();
-    answer.scope = caller.scope().map(scope_to_api);
-    Json(answer)
+    let mut response = SessionScope::default();
+    response.scope = caller.scope().map(scope_to_api);
+    Json(response)
 }
 
-/// A scope as the API shows it.
+/// Converts a scope to its API form.
 pub fn scope_to_api(scope: &Scope) -> api::scopes::Scope {
     fn texts<'s, T: Clone + Into<String> + 's>(set: impl IntoIterator<Item = &'s T>) -> Vec<String> {
         set.into_iter().cloned().map(Into::into).collect()
     }
-    let mut shown = api::scopes::Scope::default();
-    (shown.projects, shown.hosts) = (texts(&scope.projects), texts(&scope.hosts));
-    (shown.agents, shown.configs) = (texts(&scope.agents), texts(&scope.configs));
-    shown
+    let mut out = api::scopes::Scope::default();
+    out.projects = texts(&scope.projects);
+    out.hosts = texts(&scope.hosts);
+    out.agents = texts(&scope.agents);
+    out.configs = texts(&scope.configs);
+    out
 }
 
 /// Reads the field `scope` of a body.

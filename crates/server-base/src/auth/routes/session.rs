@@ -1,4 +1,4 @@
-//! /api/v1/session: log in, ask who one is, log out.
+//! /api/v1/session: log in, show the current session, log out.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use model::{TokenHash, UnixMillis};
 use store::{Actor, ActorKind, AuditEntry, Expected, NewSession, UserChange};
 use zeroize::Zeroizing;
 
-use super::passwords::{MAX_PASSWORD, hashed};
-use crate::auth::{COOKIE, SessionSecret, Verdict, is_foreign};
+use super::passwords::{MAX_PASSWORD, validate_and_hash};
+use crate::auth::{COOKIE, PasswordCheck, SessionSecret, is_cross_origin};
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
 use crate::http::client_address::Client;
@@ -21,11 +21,11 @@ use crate::http::context::Context;
 use crate::http::problem::ApiError;
 use crate::http::request::Body;
 
-/// A working day with room on both sides; the cookie does not outlive it.
+/// Lifetime of a console session and its cookie: a working day plus a margin.
 const CONSOLE_LIFETIME: Duration = Duration::from_secs(14 * 3600);
-/// A command line is logged in for a month.
+/// Lifetime of a CLI session.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
-/// Longer names are not looked at.
+/// Maximum username length, in bytes.
 const MAX_NAME: usize = 256;
 
 /// Logs in. For a user with a second factor, answers 401 `totp-required`; continue with `POST /sign-in/totp`.
@@ -49,17 +49,17 @@ pub(crate) async fn log_in_locally(
     login: Login,
     code: Option<&str>,
 ) -> Result<Response, ApiError> {
-    // Another site's page must not log a browser in as somebody else.
-    if is_foreign(headers, &context.about.public_url) {
-        return Err(ApiError::foreign());
+    // Prevents login CSRF: another site must not log a browser in as a different user.
+    if is_cross_origin(headers, &context.info.public_url) {
+        return Err(ApiError::cross_origin());
     }
     let Login { username, password, want_token } = login;
     let password = Zeroizing::new(password);
-    for (field, text, most) in
+    for (field, text, max) in
         [("username", username.as_str(), MAX_NAME), ("password", password.as_str(), MAX_PASSWORD)]
     {
-        if text.is_empty() || text.len() > most {
-            let detail = format!("{field} must have 1 to {most} bytes");
+        if text.is_empty() || text.len() > max {
+            let detail = format!("{field} must have 1 to {max} bytes");
             return Err(ApiError::unprocessable(Some(field.to_owned()), detail));
         }
     }
@@ -72,7 +72,7 @@ pub(crate) async fn log_in_locally(
     Ok((cookie, Json(session)).into_response())
 }
 
-/// Starts a session for a user who has been authenticated. Returns the cookie's header, unless a token is wanted.
+/// Starts a session for an authenticated user. Returns the cookie header unless a token was requested.
 pub(crate) async fn begin_session(
     context: &Context,
     client: Client,
@@ -85,21 +85,21 @@ pub(crate) async fn begin_session(
     let expires_at = created_at.after(lifetime);
     let csrf_hash = TokenHash::of(&secret.csrf());
     let session = NewSession { hash: secret.hash(), user: user.id, csrf_hash, created_at, expires_at };
-    context.store.create_session(session, logged_in(client, &user, created_at)).await?;
+    context.store.create_session(session, login_audit_entry(client, &user, created_at)).await?;
     tracing::info!(user = %user.name, address = %client.address.ip(), "user {} logged in", user.name);
-    let answer = Session {
+    let response = Session {
         user: User { name: user.name, role: user.role.as_str().to_owned() },
         csrf: secret.csrf(),
         expires_at: rfc3339(expires_at),
         token: want_token.then(|| secret.as_str().to_owned()),
     };
-    // Who wants a token keeps it; a cookie beside it would be a second key to the same door.
+    // A client that requests a token gets no cookie, which would be a second copy of the credential.
     let cookie = (!want_token).then(|| cookie(context, client, secret.as_str(), lifetime));
-    Ok((cookie.unwrap_or_default(), answer))
+    Ok((cookie.unwrap_or_default(), response))
 }
 
-/// The entry of a login: there is no caller yet.
-fn logged_in(client: Client, user: &model::User, at: UnixMillis) -> AuditEntry {
+/// Builds the audit entry for a login, which has no `Caller` yet.
+fn login_audit_entry(client: Client, user: &model::User, at: UnixMillis) -> AuditEntry {
     AuditEntry {
         at,
         actor: Actor { kind: ActorKind::User, name: user.name.clone() },
@@ -112,7 +112,7 @@ fn logged_in(client: Client, user: &model::User, at: UnixMillis) -> AuditEntry {
     }
 }
 
-/// Checks a login against the budgets, then the password.
+/// Applies the login throttle, then verifies the password.
 async fn verify(
     context: &Context,
     client: Client,
@@ -124,12 +124,12 @@ async fn verify(
     let user = context.store.user_by_name(username).await?.filter(model::User::is_local);
     let hash = user.as_ref().map(|user| user.password_hash.clone());
     match (context.passwords.verify(password, hash).await, user) {
-        // Whether a user is disabled is told to nobody who does not know the password, nor to one who does.
-        (Verdict::Right, Some(user)) if user.disabled_at.is_none() => {
+        // Never reveal that a user is disabled, even with the correct password.
+        (PasswordCheck::Valid, Some(user)) if user.disabled_at.is_none() => {
             context.throttle.succeeded(attempt, clock::now());
             Ok(user)
         }
-        (Verdict::Busy, _) => Err(ApiError::too_many(Duration::from_secs(2))),
+        (PasswordCheck::Busy, _) => Err(ApiError::too_many(Duration::from_secs(2))),
         _ => {
             // The name that was tried may be a password typed into the wrong field.
             context.logins_failed.fetch_add(1, Ordering::Relaxed);
@@ -156,13 +156,13 @@ pub(crate) async fn verify_own(
             "you sign in through the identity provider and have no password here",
         ));
     }
-    // Whoever found an open console must not learn the password by trying, so this counts like a login.
+    // Throttled like a login, so that an unattended console cannot be used to guess the password.
     let verified = verify(context, client, caller.user_name(), password).await;
     verified.map(drop).map_err(|error| error.or_wrong_password(field))
 }
 
 fn cookie(context: &Context, client: Client, value: &str, lifetime: Duration) -> HeaderMap {
-    let secure = if context.about.secure || client.secure { "; Secure" } else { "" };
+    let secure = if context.info.secure || client.secure { "; Secure" } else { "" };
     let seconds = lifetime.as_secs();
     let text = format!("{COOKIE}={value}; Path=/; HttpOnly; SameSite=Strict; Max-Age={seconds}{secure}");
     let value = HeaderValue::try_from(text).ok();
@@ -173,15 +173,15 @@ fn cookie(context: &Context, client: Client, value: &str, lifetime: Duration) ->
 #[utoipa::path(get, path = "/session", operation_id = "show_session", tag = "access",
     responses((status = OK, description = "The session.", body = Session)))]
 pub(super) async fn show(caller: Caller) -> Json<Session> {
-    let ends = match caller.api_token() {
+    let expiry = match caller.api_token() {
         None => caller.session().ok().map(|session| session.expires_at),
         Some(token) => token.expires_at,
     };
     Json(Session {
         user: User { name: caller.user_name().to_owned(), role: caller.role().as_str().to_owned() },
         csrf: caller.presented().secret().csrf(),
-        // An API token may have no end: then this is the last moment that can be written.
-        expires_at: rfc3339(ends.unwrap_or(UnixMillis(i64::MAX))),
+        // An API token without expiry reports the latest representable time.
+        expires_at: rfc3339(expiry.unwrap_or(UnixMillis(i64::MAX))),
         token: None,
     })
 }
@@ -197,7 +197,7 @@ pub(super) async fn log_out(
     let hash = caller.session()?.hash;
     let entry = caller.entry("session.end", format!("user/{}", caller.user_name()));
     context.store.delete_session(hash, entry).await?;
-    context.access_was_taken();
+    context.notify_access_changed();
     Ok((StatusCode::NO_CONTENT, cookie(&context, client, "", Duration::ZERO)).into_response())
 }
 
@@ -216,12 +216,12 @@ pub(super) async fn change_password(
     let (current, new) = (Zeroizing::new(current), Zeroizing::new(new));
     verify_own(&context, client, &caller, "current", current).await?;
     let change = UserChange {
-        password_hash: Some(hashed(&context, "new", new).await?),
+        password_hash: Some(validate_and_hash(&context, "new", new).await?),
         keep_session: Some(session.hash),
         ..UserChange::default()
     };
     let entry = caller.entry("user.change-password", format!("user/{name}"));
     context.store.change_user(name, change, Expected::Any, entry).await?;
-    context.access_was_taken();
+    context.notify_access_changed();
     Ok(StatusCode::NO_CONTENT)
 }

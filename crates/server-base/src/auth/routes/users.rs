@@ -1,4 +1,4 @@
-//! /api/v1/users: who may sign in. For administrators.
+//! /api/v1/users: user management, for administrators.
 
 use api::scopes::{NewScopedAccount, ScopedAccount, ScopedAccountChange, ScopedAccountList};
 use api::users::{Account, CreatedAccess, CreatedAccessList, NewPassword};
@@ -9,7 +9,7 @@ use model::{Role, User};
 use store::{NewUser, StoreError, UserChange};
 use zeroize::Zeroizing;
 
-use super::passwords::{generated, hashed};
+use super::passwords::{generate_password, validate_and_hash};
 use super::scope::{check_role, scope_from_api, scope_to_api};
 use crate::clock::{self, rfc3339};
 use crate::http::caller::Caller;
@@ -40,7 +40,7 @@ pub(super) async fn show(
     PathPart(name): PathPart,
 ) -> Result<Tagged<Json<ScopedAccount>>, ApiError> {
     caller.require(Role::Admin)?;
-    let user = context.store.user_by_name(name).await?.ok_or_else(unknown)?;
+    let user = context.store.user_by_name(name).await?.ok_or_else(user_not_found)?;
     Ok(Tagged(user.version, Json(account(user, None))))
 }
 
@@ -54,24 +54,24 @@ pub(super) async fn create(
     Body(new): Body<NewScopedAccount>,
 ) -> Result<(StatusCode, Tagged<Json<ScopedAccount>>), ApiError> {
     caller.require(Role::Admin)?;
-    caller.require_person()?;
-    let NewScopedAccount { name, role: wanted, password, scope, .. } = new;
-    let (role, scope) = (role("role", &wanted)?, scope.as_ref().map(scope_from_api).transpose()?);
+    caller.require_session()?;
+    let NewScopedAccount { name, role: requested_role, password, scope, .. } = new;
+    let (role, scope) = (role("role", &requested_role)?, scope.as_ref().map(scope_from_api).transpose()?);
     check_role(role, scope.as_ref())?;
     if !model::name::is_user_name(&name) {
         let detail = "name must have 1 to 63 characters of a-z, 0-9, dot, underscore, @ and hyphen, \
             and begin with a letter or digit";
         return Err(ApiError::unprocessable(Some("name".to_owned()), detail));
     }
-    let (shown, password_hash) = match password {
-        Some(password) => (None, hashed(&context, "password", Zeroizing::new(password)).await?),
-        None => generated(&context).await.map(|(password, hash)| (Some(password), hash))?,
+    let (generated_password, password_hash) = match password {
+        Some(password) => (None, validate_and_hash(&context, "password", Zeroizing::new(password)).await?),
+        None => generate_password(&context).await.map(|(password, hash)| (Some(password), hash))?,
     };
     let entry = caller.entry("user.create", format!("user/{name}"));
     let new = NewUser { name, role, scope, password_hash, created_at: clock::now() };
     let user = context.store.create_user(new, entry).await?;
     tracing::info!(user = %user.name, by = %caller.name(), "user {} created", user.name);
-    Ok((StatusCode::CREATED, Tagged(user.version, Json(account(user, shown)))))
+    Ok((StatusCode::CREATED, Tagged(user.version, Json(account(user, generated_password)))))
 }
 
 /// Updates a user. Requires an admin login session; an API token can only disable.
@@ -88,15 +88,15 @@ pub(super) async fn change(
     Body(change): Body<ScopedAccountChange>,
 ) -> Result<Tagged<Json<ScopedAccount>>, ApiError> {
     caller.require(Role::Admin)?;
-    let ScopedAccountChange { role: wanted, disabled, password, scope, unscoped, .. } = change;
+    let ScopedAccountChange { role: requested_role, disabled, password, scope, unscoped, .. } = change;
     if unscoped && scope.is_some() {
         return Err(ApiError::unprocessable(Some("scope".to_owned()), "give either scope or unscoped"));
     }
     let scope = scope.as_ref().map(scope_from_api).transpose()?.map(Some).or(unscoped.then_some(None));
-    if wanted.is_some() || scope.is_some() || password.is_some() || disabled == Some(false) {
-        caller.require_person()?;
+    if requested_role.is_some() || scope.is_some() || password.is_some() || disabled == Some(false) {
+        caller.require_session()?;
     }
-    let role = wanted.map(|wanted| role("role", &wanted)).transpose()?;
+    let role = requested_role.map(|requested_role| role("role", &requested_role)).transpose()?;
     if let Some(before) = context.store.user_by_name(&name).await? {
         if !before.is_local() && (role.is_some() || scope.is_some() || password.is_some()) {
             return Err(ApiError::conflict(
@@ -106,22 +106,22 @@ pub(super) async fn change(
         }
         check_role(role.unwrap_or(before.role), scope.as_ref().unwrap_or(&before.scope).as_ref())?;
     }
-    let (shown, password_hash) = match password {
+    let (generated_password, password_hash) = match password {
         None | Some(NewPassword::Make(false)) => (None, None),
         Some(NewPassword::Make(true)) => {
-            generated(&context).await.map(|(password, hash)| (Some(password), Some(hash)))?
+            generate_password(&context).await.map(|(password, hash)| (Some(password), Some(hash)))?
         }
         Some(NewPassword::Is(text)) => {
-            (None, Some(hashed(&context, "password", Zeroizing::new(text)).await?))
+            (None, Some(validate_and_hash(&context, "password", Zeroizing::new(text)).await?))
         }
     };
     let entry = caller.entry("user.change", format!("user/{name}"));
     let change = UserChange { role, scope, disabled, password_hash, keep_session: None };
     let changed = context.store.change_user(name, change, expected, entry).await;
-    let user = changed.map_err(or_unknown)?;
-    context.access_was_taken();
+    let user = changed.map_err(map_missing_user)?;
+    context.notify_access_changed();
     tracing::info!(user = %user.name, by = %caller.name(), "user {} updated", user.name);
-    Ok(Tagged(user.version, Json(account(user, shown))))
+    Ok(Tagged(user.version, Json(account(user, generated_password))))
 }
 
 /// Removes a user. The user's sessions end, and API tokens and unused join tokens are revoked. Requires the admin role.
@@ -136,8 +136,8 @@ pub(super) async fn delete(
 ) -> Result<StatusCode, ApiError> {
     caller.require(Role::Admin)?;
     let entry = caller.entry("user.delete", format!("user/{name}"));
-    context.store.delete_user(&name, expected, entry).await.map_err(or_unknown)?;
-    context.access_was_taken();
+    context.store.delete_user(&name, expected, entry).await.map_err(map_missing_user)?;
+    context.notify_access_changed();
     tracing::info!(user = %name, by = %caller.name(), "user {name} removed");
     Ok(StatusCode::NO_CONTENT)
 }
@@ -157,24 +157,26 @@ pub(super) async fn created_access(
     for (object, label) in context.store.access_created_by(name).await? {
         let (kind, name) = object.split_once('/').unwrap_or_default();
         let mut item = CreatedAccess::default();
-        (item.kind, item.name, item.label) = (kind.to_owned(), name.to_owned(), label);
+        item.kind = kind.to_owned();
+        item.name = name.to_owned();
+        item.label = label;
         list.items.push(item);
     }
     Ok(Json(list))
 }
 
-fn unknown() -> ApiError {
+fn user_not_found() -> ApiError {
     ApiError::not_found("there is no such user")
 }
 
-fn or_unknown(error: StoreError) -> ApiError {
+fn map_missing_user(error: StoreError) -> ApiError {
     match error {
-        StoreError::Missing(_) => unknown(),
+        StoreError::Missing(_) => user_not_found(),
         other => other.into(),
     }
 }
 
-/// A role in a body.
+/// Parses a role from a request body.
 pub(super) fn role(field: &str, text: &str) -> Result<Role, ApiError> {
     let unprocessable =
         |error: model::user::UnknownRole| ApiError::unprocessable(Some(field.to_owned()), error.to_string());

@@ -1,4 +1,4 @@
-//! CI jobs trade the OIDC token of their CI system for a short-lived API token, under an administrator's rule.
+//! Exchanges a CI job's OIDC token for a short-lived API token, under an administrator's rule.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ pub(super) async fn exchange(
     Ok(Json(CiToken { token: text.as_str().to_owned(), expires_at }))
 }
 
-/// The rule that the token meets, and the token's subject.
+/// Verifies the token against its rule. Returns the rule and the token's subject.
 async fn verify(
     context: &Context,
     issuers: &Issuers,
@@ -112,7 +112,7 @@ fn matches(pattern: &str, text: &str) -> bool {
         .is_some()
 }
 
-/// Refuses conditions that every job of the issuer, or a stranger's job, could meet.
+/// Rejects conditions that every job of the issuer, or a third party's job, could satisfy.
 fn check_claims(issuer: &str, claims: &BTreeMap<String, String>) -> Result<(), ApiError> {
     let is_public = PUBLIC_ISSUERS.contains(&issuer.trim_end_matches('/'));
     let narrows = |(name, pattern): (&String, &String)| {
@@ -166,7 +166,7 @@ pub(super) async fn create(
         issuer: line("issuer", &new.issuer)?,
         audience: line(
             "audience",
-            new.audience.as_deref().unwrap_or(context.about.public_url.trim_end_matches('/')),
+            new.audience.as_deref().unwrap_or(context.info.public_url.trim_end_matches('/')),
         )?,
         claims: new.claims,
         role,
@@ -174,11 +174,11 @@ pub(super) async fn create(
         lifetime: duration("lifetime", new.lifetime.as_deref().unwrap_or("1h"), MAX_LIFETIME)?,
         owner: caller.user_name().to_owned(),
     };
-    let shown = item(rule.clone());
+    let response = item(rule.clone());
     let entry =
-        caller.entry("ci-rule.create", format!("ci-rule/{}", rule.name)).with(None, Some(json!(shown)));
+        caller.entry("ci-rule.create", format!("ci-rule/{}", rule.name)).with(None, Some(json!(response)));
     context.store.create_ci_rule(rule, entry).await?;
-    Ok((StatusCode::CREATED, Json(shown)))
+    Ok((StatusCode::CREATED, Json(response)))
 }
 
 /// Removes a CI rule and revokes its tokens. Requires the admin role.
@@ -193,7 +193,7 @@ pub(super) async fn delete(
     caller.require(Role::Admin)?;
     let entry = caller.entry("ci-rule.delete", format!("ci-rule/{name}"));
     context.store.delete_ci_rule(name, entry).await?;
-    context.access_was_taken();
+    context.notify_access_changed();
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -21,7 +21,7 @@ use store::AuditEntry;
 use store::accounts::sign_in::SignIn;
 
 use super::issuer::{Issuers, secure_url};
-use super::provider::{Expect, OidcClient, Person, REFRESH_TOKEN};
+use super::provider::{Expect, OidcClient, REFRESH_TOKEN, UserInfo};
 use super::{quoted, refused};
 use crate::auth::routes::session::begin_session;
 use crate::http::client_address::Client;
@@ -30,10 +30,10 @@ use crate::http::problem::ApiError;
 use crate::http::request::{Body, Parameters};
 use crate::{Context, clock, random};
 
-/// How long a person has at the provider, and then to pass the code to the CLI.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// Time limit for signing in at the provider, and again for passing the code to the CLI.
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Where a sign-in leads.
+/// The state of a sign-in in progress.
 #[derive(Serialize, Deserialize)]
 enum Pending {
     Console {
@@ -71,10 +71,12 @@ pub(super) async fn start(
     client: Client,
     query: Parameters,
 ) -> Response {
-    to_provider(&context, &issuers, client, query).await.unwrap_or_else(|error| failure(&error, client))
+    redirect_to_provider(&context, &issuers, client, query)
+        .await
+        .unwrap_or_else(|error| error_page(&error, client))
 }
 
-async fn to_provider(
+async fn redirect_to_provider(
     context: &Context,
     issuers: &Issuers,
     client: Client,
@@ -87,23 +89,23 @@ async fn to_provider(
             Pending::Cli { challenge, port: query.parse("port", "a port", |it| it.parse().ok())? }
         }
         None => Pending::Console {
-            next: query.get("next").filter(|it| is_own_path(it)).unwrap_or("/").to_owned(),
+            next: query.get("next").filter(|it| is_local_path(it)).unwrap_or("/").to_owned(),
         },
     };
     let secret = hex::encode(random::bytes::<32>().map_err(|error| ApiError::internal(&error))?);
-    let state = derived(context, "state", &secret);
-    remember(context, client, &state, &pending).await?;
+    let state = derive_value(context, "state", &secret);
+    store_pending(context, client, &state, &pending).await?;
     // Never cached: an outage is explained here, not by the browser.
     let issuer = issuers.get(&provider.issuer, Duration::ZERO).await?;
     let mut target = secure_url(issuer.metadata.authorization_endpoint.as_deref().unwrap_or_default())?;
-    let challenge = URL_SAFE_NO_PAD.encode(sha256(derived(context, "verifier", &secret).as_bytes()));
+    let challenge = URL_SAFE_NO_PAD.encode(sha256(derive_value(context, "verifier", &secret).as_bytes()));
     target.query_pairs_mut().extend_pairs(&provider.parameters).extend_pairs([
         ("response_type", "code"),
         ("client_id", provider.client_id.as_str()),
         ("redirect_uri", url(context, "callback").as_str()),
         ("scope", provider.scopes.join(" ").as_str()),
         ("state", state.as_str()),
-        ("nonce", derived(context, "nonce", &secret).as_str()),
+        ("nonce", derive_value(context, "nonce", &secret).as_str()),
         ("code_challenge", challenge.as_str()),
         ("code_challenge_method", "S256"),
     ]);
@@ -122,14 +124,14 @@ pub(super) async fn callback(
     query: Parameters,
 ) -> Response {
     let response =
-        from_provider(&context, &issuers, client, &headers, &query).await.unwrap_or_else(|error| {
+        handle_callback(&context, &issuers, client, &headers, &query).await.unwrap_or_else(|error| {
             context.logins_failed.fetch_add(1, Ordering::Relaxed);
-            failure(&error, client)
+            error_page(&error, client)
         });
     with_cookie(response, cookie(&context, client, query.get("state").unwrap_or_default(), ""))
 }
 
-async fn from_provider(
+async fn handle_callback(
     context: &Context,
     issuers: &Issuers,
     client: Client,
@@ -139,10 +141,12 @@ async fn from_provider(
     let oidc = OidcClient::load(context, issuers).await?.ok_or_else(not_configured)?;
     let state = query.get("state").unwrap_or_default();
     let secret = secret_of(context, headers, state).ok_or_else(|| {
-        let own = &context.about.public_url;
-        refused(format!("this sign-in has expired or did not start in this browser; start again at {own}"))
+        let public_url = &context.info.public_url;
+        refused(format!(
+            "this sign-in has expired or did not start in this browser; start again at {public_url}"
+        ))
     })?;
-    let pending = take(context, state).await?;
+    let pending = take_pending(context, state).await?;
     let expired = || refused("this sign-in has expired or was already used; start again");
     let pending = pending.ok_or_else(expired)?;
     let user = identify(context, &oidc, secret, query).await?;
@@ -154,7 +158,7 @@ async fn from_provider(
         Pending::Cli { challenge, port } => {
             let code = random::password().map_err(|error| ApiError::internal(&error))?;
             let confirmed = Pending::Confirmed { user: user.name.clone(), id: user.id.0 };
-            remember(context, client, &format!("{code} {challenge}"), &confirmed).await?;
+            store_pending(context, client, &format!("{code} {challenge}"), &confirmed).await?;
             if let Some(port) = port {
                 return Ok(Redirect::to(&format!("http://127.0.0.1:{port}/?code={code}")).into_response());
             }
@@ -163,7 +167,7 @@ async fn from_provider(
                  {code}</code></h2><p>It signs in as {}. Do not give it to anybody else.</p>",
                 user.name
             );
-            Ok(page(StatusCode::OK, "Finish in your terminal", &body))
+            Ok(html_page(StatusCode::OK, "Finish in your terminal", &body))
         }
         Pending::Confirmed { .. } => Err(expired()),
     }
@@ -182,18 +186,18 @@ async fn identify(
         return Err(refused(format!("the response's issuer is {}, not {issuer:?}", quoted(found))));
     }
     let Some(code) = query.get("code") else {
-        let said = ["error", "error_description"].map(|name| query.get(name).unwrap_or_default()).join(" ");
-        return Err(refused(format!("the provider refused the sign-in: {}", quoted(said.trim()))));
+        let reason = ["error", "error_description"].map(|name| query.get(name).unwrap_or_default()).join(" ");
+        return Err(refused(format!("the provider refused the sign-in: {}", quoted(reason.trim()))));
     };
-    let (redirect, verifier) = (url(context, "callback"), derived(context, "verifier", secret));
+    let (redirect, verifier) = (url(context, "callback"), derive_value(context, "verifier", secret));
     let grant = [
         ("grant_type", "authorization_code"),
         ("code", code),
         ("redirect_uri", redirect.as_str()),
         ("code_verifier", verifier.as_str()),
     ];
-    let tokens = oidc.tokens(&grant).await?;
-    let person = oidc.person(&tokens, Expect::Nonce(&derived(context, "nonce", secret))).await?;
+    let tokens = oidc.request_tokens(&grant).await?;
+    let person = oidc.user_info(&tokens, Expect::Nonce(&derive_value(context, "nonce", secret))).await?;
     let sealed = tokens.refresh_token.map(|it| context.sealer.seal(REFRESH_TOKEN, it.as_bytes())).transpose();
     let new = SignIn {
         issuer: issuer.clone(),
@@ -204,7 +208,7 @@ async fn identify(
     };
     let user =
         context.store.sso_sign_in(new, AuditEntry::of_system(clock::now(), "user.change", "user")).await?;
-    context.access_was_taken();
+    context.notify_access_changed();
     match (user, person.groups) {
         (Some(user), _) if user.disabled_at.is_none() => Ok(user),
         (Some(user), _) => Err(ApiError::forbidden(format!("user {} is disabled in Muster", user.name))),
@@ -227,33 +231,40 @@ pub(super) async fn redeem(
     client: Client,
     Body(SsoCode { code, verifier }): Body<SsoCode>,
 ) -> Result<Json<Session>, ApiError> {
-    let wrong =
+    let invalid_code =
         || refused("the code is wrong, has expired or belongs to another login; run muster login again");
     let attempt =
         context.throttle.take(client.address.ip(), "sso:cli", clock::now()).map_err(ApiError::too_many)?;
     let key = format!("{} {}", code.trim(), hex::encode(sha256(verifier.as_bytes())));
-    let Some(Pending::Confirmed { user, id }) = take(&context, &key).await? else { return Err(wrong()) };
+    let Some(Pending::Confirmed { user, id }) = take_pending(&context, &key).await? else {
+        return Err(invalid_code());
+    };
     context.throttle.succeeded(attempt, clock::now());
     let user = context.store.user_by_name(user).await?;
-    let user = user.filter(|it| it.id.0 == id && !it.is_local()).ok_or_else(wrong)?;
+    let user = user.filter(|it| it.id.0 == id && !it.is_local()).ok_or_else(invalid_code)?;
     Ok(Json(begin_session(&context, client, user, true).await?.1))
 }
 
-async fn remember(context: &Context, client: Client, key: &str, pending: &Pending) -> Result<(), ApiError> {
+async fn store_pending(
+    context: &Context,
+    client: Client,
+    key: &str,
+    pending: &Pending,
+) -> Result<(), ApiError> {
     let detail = (client.address.ip().to_string(), json!(pending).to_string());
-    match context.store.begin_sign_in(TokenHash::of(key), detail, clock::now(), PATIENCE).await? {
+    match context.store.begin_sign_in(TokenHash::of(key), detail, clock::now(), SIGN_IN_TIMEOUT).await? {
         true => Ok(()),
-        false => Err(ApiError::too_many(PATIENCE)),
+        false => Err(ApiError::too_many(SIGN_IN_TIMEOUT)),
     }
 }
 
-async fn take(context: &Context, key: &str) -> Result<Option<Pending>, ApiError> {
+async fn take_pending(context: &Context, key: &str) -> Result<Option<Pending>, ApiError> {
     let detail = context.store.take_sign_in(TokenHash::of(key), clock::now()).await?;
     Ok(detail.and_then(|it| serde_json::from_str(&it).ok()))
 }
 
 /// The provider's name for a user, and one with a suffix in case that is taken.
-fn account_names(issuer: &str, person: &Person) -> Vec<String> {
+fn account_names(issuer: &str, person: &UserInfo) -> Vec<String> {
     let allowed = |c: char| if c.is_ascii_alphanumeric() || "._@".contains(c) { c } else { '-' };
     let name: String = person.name.to_ascii_lowercase().chars().map(allowed).take(54).collect();
     let name = name.trim_start_matches(|c: char| !c.is_ascii_alphanumeric());
@@ -265,16 +276,16 @@ fn account_names(issuer: &str, person: &Person) -> Vec<String> {
 }
 
 /// Whether a browser reads this as a path on the same server.
-fn is_own_path(text: &str) -> bool {
+fn is_local_path(text: &str) -> bool {
     let is_plain = text.len() <= 2048 && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     is_plain && text.starts_with('/') && !text.starts_with("//")
 }
 
 pub(super) fn url(context: &Context, step: &str) -> String {
-    format!("{}{BASE}/sign-in/sso/{step}", context.about.public_url.trim_end_matches('/'))
+    format!("{}{BASE}/sign-in/sso/{step}", context.info.public_url.trim_end_matches('/'))
 }
 
-fn derived(context: &Context, purpose: &str, secret: &str) -> String {
+fn derive_value(context: &Context, purpose: &str, secret: &str) -> String {
     URL_SAFE_NO_PAD.encode(context.sealer.fingerprint(&format!("sso/{purpose}"), secret.as_bytes()))
 }
 
@@ -282,8 +293,8 @@ fn derived(context: &Context, purpose: &str, secret: &str) -> String {
 /// browser back from another site. An empty secret removes it.
 fn cookie(context: &Context, client: Client, state: &str, secret: &str) -> String {
     let name = hex::encode(&sha256(state.as_bytes())[..4]);
-    let secure = if context.about.secure || client.secure { "; Secure" } else { "" };
-    let seconds = if secret.is_empty() { 0 } else { PATIENCE.as_secs() };
+    let secure = if context.info.secure || client.secure { "; Secure" } else { "" };
+    let seconds = if secret.is_empty() { 0 } else { SIGN_IN_TIMEOUT.as_secs() };
     format!(
         "muster_sso_{name}={secret}; Path={BASE}/sign-in/sso; HttpOnly; SameSite=Lax; Max-Age={seconds}{secure}"
     )
@@ -293,7 +304,7 @@ fn cookie(context: &Context, client: Client, state: &str, secret: &str) -> Strin
 fn secret_of<'h>(context: &Context, headers: &'h HeaderMap, state: &str) -> Option<&'h str> {
     let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
     let mut values = lines.flat_map(|line| line.split(';')).filter_map(|pair| Some(pair.split_once('=')?.1));
-    values.find(|secret| derived(context, "state", secret) == state)
+    values.find(|secret| derive_value(context, "state", secret) == state)
 }
 
 fn with_cookie(mut response: Response, cookie: String) -> Response {
@@ -307,15 +318,15 @@ fn not_configured() -> ApiError {
     ApiError::not_found("single sign-on is not configured; see muster sso configure")
 }
 
-fn failure(error: &ApiError, client: Client) -> Response {
+fn error_page(error: &ApiError, client: Client) -> Response {
     tracing::warn!(address = %client.address.ip(), "single sign-on failed: {}", error.detail());
     let text = error.detail().replace('&', "&amp;").replace('<', "&lt;");
     let body =
         format!("<p role=\"alert\">Cannot sign you in: {text}.</p><p><a href=\"/\">Back to Muster</a></p>");
-    page(error.clone().into_response().status(), "Sign-in failed", &body)
+    html_page(error.clone().into_response().status(), "Sign-in failed", &body)
 }
 
-fn page(status: StatusCode, title: &str, body: &str) -> Response {
+fn html_page(status: StatusCode, title: &str, body: &str) -> Response {
     let html = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><meta name=\"color-scheme\" content=\"light dark\">\
          <meta name=\"viewport\" content=\"width=device-width\"><title>{title}</title><main><h1>{title}</h1>{body}</main>"

@@ -15,10 +15,10 @@ use super::{OidcError, quoted};
 use crate::http::outgoing::{client, describe};
 use crate::{clock, lock};
 
-/// How long keys are used. A key that the issuer withdraws is accepted for at most this long.
-pub(super) const KEYS_KEPT: Duration = Duration::from_secs(300);
-/// Tokens with an unknown key make the server fetch the keys at most this often.
-const REFETCH: Duration = Duration::from_secs(5);
+/// Cache lifetime of an issuer's keys. A withdrawn key is accepted for at most this long.
+pub(super) const KEY_CACHE_TTL: Duration = Duration::from_secs(300);
+/// Minimum interval between key refetches caused by tokens with an unknown key.
+const MIN_REFETCH_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_RESPONSE: usize = 1 << 20;
 
 /// The part of a discovery document that is used. CI systems publish only the first two fields.
@@ -60,7 +60,7 @@ impl Issuers {
     pub(super) async fn verify(&self, url: &str, audience: &str, token: &str) -> Result<Value, OidcError> {
         let jwt = Jwt::parse(token)?;
         jwt.check(url, audience, clock::now())?;
-        for max_age in [KEYS_KEPT, REFETCH] {
+        for max_age in [KEY_CACHE_TTL, MIN_REFETCH_INTERVAL] {
             if jwt.is_signed_by(&self.get(url, max_age).await?.keys) {
                 return Ok(jwt.claims);
             }

@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::{OidcError, quoted};
 use crate::clock::rfc3339;
 
-/// How far the issuer's clock may differ from ours, in milliseconds.
-const SKEW: i64 = 60_000;
+/// Allowed clock skew, in milliseconds.
+const MAX_SKEW_MS: i64 = 60_000;
 
 /// A token whose signature has not been checked.
 pub(super) struct Jwt<'t> {
@@ -83,10 +83,10 @@ impl<'t> Jwt<'t> {
         };
         let valid_from = issued.max(time("nbf").unwrap_or(issued));
         let clocks = format!("this server's time is {}; check the clocks of both", rfc3339(now));
-        if expires.0 < now.0 - SKEW {
+        if expires.0 < now.0 - MAX_SKEW_MS {
             return fail(format!("the token expired at {}, and {clocks}", rfc3339(expires)));
         }
-        if valid_from.0 > now.0 + SKEW {
+        if valid_from.0 > now.0 + MAX_SKEW_MS {
             return fail(format!("the token is not valid before {}, and {clocks}", rfc3339(valid_from)));
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The server as an OAuth client of the identity provider: the token endpoint, and what its answer says of a user.
+//! OAuth client for the identity provider: calls the token endpoint and extracts the user's identity.
 
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
@@ -6,7 +6,7 @@ use serde_json::Value;
 use store::accounts::sign_in::{CLIENT_SECRET, Provider};
 use url::form_urlencoded::{Serializer, byte_serialize};
 
-use super::issuer::{self, Issuers, KEYS_KEPT};
+use super::issuer::{self, Issuers, KEY_CACHE_TTL};
 use super::{OidcError, jwt, quoted};
 use crate::Context;
 use crate::http::problem::ApiError;
@@ -21,7 +21,7 @@ pub(super) struct OidcClient<'i> {
     issuers: &'i Issuers,
 }
 
-/// The token endpoint's answer.
+/// The token endpoint's response.
 #[derive(Deserialize)]
 pub(super) struct Tokens {
     access_token: String,
@@ -29,7 +29,7 @@ pub(super) struct Tokens {
     pub(super) refresh_token: Option<String>,
 }
 
-/// What ties an answer to its request.
+/// The claim that binds a response to its request.
 pub(super) enum Expect<'e> {
     /// A sign-in with this nonce.
     Nonce(&'e str),
@@ -37,10 +37,10 @@ pub(super) enum Expect<'e> {
     Subject(&'e str),
 }
 
-/// A user as the provider describes them.
-pub(super) struct Person {
+/// A user's identity according to the provider.
+pub(super) struct UserInfo {
     pub(super) subject: String,
-    /// The user name, or else the mail address. Only for display.
+    /// The username, or else the email address. For display only.
     pub(super) name: String,
     /// `None` if the provider sent no such claim.
     pub(super) groups: Option<Vec<String>>,
@@ -59,16 +59,16 @@ impl<'i> OidcClient<'i> {
         }))
     }
 
-    /// Trades an authorization code or a refresh token.
-    pub(super) async fn tokens(&self, grant: &[(&str, &str)]) -> Result<Tokens, OidcError> {
-        let issuer = self.issuers.get(&self.provider.issuer, KEYS_KEPT).await?;
+    /// Exchanges an authorization code or a refresh token.
+    pub(super) async fn request_tokens(&self, grant: &[(&str, &str)]) -> Result<Tokens, OidcError> {
+        let issuer = self.issuers.get(&self.provider.issuer, KEY_CACHE_TTL).await?;
         let url = issuer.metadata.token_endpoint.as_deref().unwrap_or_default();
         let methods = issuer.metadata.token_endpoint_auth_methods_supported.as_ref();
-        let takes_basic = methods.is_none_or(|all| all.iter().any(|it| it == "client_secret_basic"));
+        let supports_basic = methods.is_none_or(|all| all.iter().any(|it| it == "client_secret_basic"));
         let (id, mut form) = (self.provider.client_id.as_str(), grant.to_vec());
         let mut request = issuer::request(Method::POST, url)?;
         match self.secret.as_deref() {
-            Some(secret) if takes_basic => {
+            Some(secret) if supports_basic => {
                 // RFC 6749, 2.3.1.
                 let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
                 request = request.basic_auth(encoded(id), Some(encoded(secret)));
@@ -80,22 +80,24 @@ impl<'i> OidcClient<'i> {
         let request = request.header("content-type", "application/x-www-form-urlencoded").body(body);
         let (status, body) = issuer::send(url, request).await?;
         let error = body["error"].as_str().unwrap_or_default();
-        let said =
+        let reason =
             quoted(format!("{error} {}", body["error_description"].as_str().unwrap_or_default()).trim());
         match (status, error) {
             (StatusCode::OK, "") => serde_json::from_value(body)
                 .map_err(|_| OidcError::Unavailable(format!("{url} answered without an access token"))),
-            (_, "invalid_grant") => Err(OidcError::Revoked(format!("the provider refused the user: {said}"))),
+            (_, "invalid_grant") => {
+                Err(OidcError::Revoked(format!("the provider refused the user: {reason}")))
+            }
             (_, "invalid_client" | "unauthorized_client") => Err(OidcError::Unavailable(format!(
-                "the provider refused this server: {said}; check the client ID and secret"
+                "the provider refused this server: {reason}; check the client ID and secret"
             ))),
             (_, "") => Err(OidcError::Unavailable(format!("{url} answered with HTTP {status}"))),
-            _ => Err(OidcError::Unavailable(format!("{url} answered with HTTP {status}: {said}"))),
+            _ => Err(OidcError::Unavailable(format!("{url} answered with HTTP {status}: {reason}"))),
         }
     }
 
     /// Verifies the ID token, and asks the UserInfo endpoint if it lacks the groups.
-    pub(super) async fn person(&self, tokens: &Tokens, expect: Expect<'_>) -> Result<Person, OidcError> {
+    pub(super) async fn user_info(&self, tokens: &Tokens, expect: Expect<'_>) -> Result<UserInfo, OidcError> {
         let Provider { issuer, client_id, groups_claim, .. } = &self.provider;
         let fail = |detail: &str| Err(OidcError::Invalid(detail.to_owned()));
         let claims = match (&tokens.id_token, &expect) {
@@ -117,7 +119,7 @@ impl<'i> OidcClient<'i> {
         }
         let mut info = Value::Null;
         if groups(&claims, groups_claim).is_none()
-            && let Some(url) = &self.issuers.get(issuer, KEYS_KEPT).await?.metadata.userinfo_endpoint
+            && let Some(url) = &self.issuers.get(issuer, KEY_CACHE_TTL).await?.metadata.userinfo_endpoint
         {
             info = issuer::fetch(url, Some(&tokens.access_token)).await?;
             if info["sub"] != claims["sub"] {
@@ -125,7 +127,7 @@ impl<'i> OidcClient<'i> {
             }
         }
         let text = |name: &str| claims[name].as_str().or(info[name].as_str()).map(str::to_owned);
-        Ok(Person {
+        Ok(UserInfo {
             subject: text("sub").unwrap_or_default(),
             name: text("preferred_username").or_else(|| text("email")).unwrap_or_default(),
             groups: groups(&claims, groups_claim).or_else(|| groups(&info, groups_claim)),

@@ -1,5 +1,5 @@
-//! Asks the provider about each signed-in user at intervals, by using the user's refresh token. Access does not depend
-//! on this task running: without a confirmation it lapses by itself.
+//! Periodically revalidates signed-in users with their refresh tokens. Security does not depend on this task: access
+//! lapses unless it is confirmed.
 
 use std::time::Duration;
 
@@ -13,30 +13,30 @@ use super::provider::{Expect, OidcClient, REFRESH_TOKEN};
 use crate::http::problem::ApiError;
 use crate::{Context, clock};
 
-const AT_ONCE: usize = 8;
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_CONCURRENT: usize = 8;
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Runs on the leader until the server stops.
 pub(crate) async fn run(context: Context) {
-    let (issuers, mut changed) = (Issuers::default(), context.less_access.subscribe());
+    let (issuers, mut changed) = (Issuers::default(), context.access_changed.subscribe());
     loop {
         let pause = check_due(&context, &issuers).await.unwrap_or_else(|error| {
             tracing::warn!("cannot check users with the identity provider: {}", error.detail());
-            LONGEST_PAUSE
+            MAX_POLL_INTERVAL
         });
         // Changed settings are announced as a change of access.
         let _ = tokio::time::timeout(pause, changed.changed()).await;
     }
 }
 
-/// Returns when to look again.
+/// Checks the users that are due. Returns the delay until the next pass.
 async fn check_due(context: &Context, issuers: &Issuers) -> Result<Duration, ApiError> {
-    let Some(oidc) = OidcClient::load(context, issuers).await? else { return Ok(LONGEST_PAUSE) };
+    let Some(oidc) = OidcClient::load(context, issuers).await? else { return Ok(MAX_POLL_INTERVAL) };
     let (now, every) = (clock::now(), oidc.provider.check_every);
-    let pause = (every / 10).min(LONGEST_PAUSE);
+    let pause = (every / 10).min(MAX_POLL_INTERVAL);
     let due = context.store.sso_identities_due(now.before(every - pause), now).await?;
     let checks: Vec<_> = due.iter().map(|identity| check(context, &oidc, identity)).collect();
-    let results: Vec<_> = stream::iter(checks).buffer_unordered(AT_ONCE).collect().await;
+    let results: Vec<_> = stream::iter(checks).buffer_unordered(MAX_CONCURRENT).collect().await;
     let failed: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     if let Some(first) = failed.first() {
         tracing::warn!(
@@ -52,26 +52,27 @@ async fn check(context: &Context, oidc: &OidcClient<'_>, identity: &Identity) ->
     let entry = AuditEntry::of_system(clock::now(), "user.change", "user");
     let token = context.sealer.open_own(REFRESH_TOKEN, identity.refresh_token.clone().unwrap_or_default());
     let token = String::from_utf8_lossy(&token.map_err(|error| ApiError::internal(&error))?).into_owned();
-    let person = match oidc.tokens(&[("grant_type", "refresh_token"), ("refresh_token", &token)]).await {
-        Ok(tokens) => {
-            // Stored first: the old token is spent, even if the rest of the check fails.
-            if let Some(next) = tokens.refresh_token.as_ref().filter(|next| **next != token) {
-                let sealed = context.sealer.seal(REFRESH_TOKEN, next.as_bytes());
-                let sealed = sealed.map_err(|error| ApiError::internal(&error))?.ciphertext;
-                context.store.sso_checked(identity, Check::Rotated(sealed), entry.clone()).await?;
+    let user_info =
+        match oidc.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", &token)]).await {
+            Ok(tokens) => {
+                // Stored first: the old token is spent, even if the rest of the check fails.
+                if let Some(next) = tokens.refresh_token.as_ref().filter(|next| **next != token) {
+                    let sealed = context.sealer.seal(REFRESH_TOKEN, next.as_bytes());
+                    let sealed = sealed.map_err(|error| ApiError::internal(&error))?.ciphertext;
+                    context.store.sso_checked(identity, Check::Rotated(sealed), entry.clone()).await?;
+                }
+                oidc.user_info(&tokens, Expect::Subject(&identity.subject)).await
             }
-            oidc.person(&tokens, Expect::Subject(&identity.subject)).await
-        }
-        Err(error) => Err(error),
-    };
-    let (found, result) = match person {
-        Ok(person) => (Check::Confirmed(person.groups.unwrap_or_default()), Ok(())),
+            Err(error) => Err(error),
+        };
+    let (outcome, result) = match user_info {
+        Ok(user_info) => (Check::Confirmed(user_info.groups.unwrap_or_default()), Ok(())),
         Err(OidcError::Revoked(reason)) => (Check::Refused(reason), Ok(())),
         Err(error) => (Check::Failed(error.to_string()), Err(error.into())),
     };
-    if context.store.sso_checked(identity, found, entry).await? {
+    if context.store.sso_checked(identity, outcome, entry).await? {
         tracing::info!(user = %identity.name, "the identity provider changed the access of {}", identity.name);
-        context.access_was_taken();
+        context.notify_access_changed();
     }
     result
 }

@@ -1,5 +1,5 @@
-//! The administrator's settings: the provider, its groups and password login. Changes require a login session,
-//! because each creates a way in that would outlive an API token.
+//! Sign-in settings: the provider, its groups and password login. Changes require a login session, because each grants
+//! access that would outlive an API token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ pub(super) async fn set_provider(
         ),
     };
     let entry = caller.entry("sso-provider.set", "sso-provider");
-    changed(&context, context.store.put_sso_provider(Some(provider), secret, entry).await)?;
+    finish_change(&context, context.store.put_sso_provider(Some(provider), secret, entry).await)?;
     settings(&context).await
 }
 
@@ -88,7 +88,7 @@ pub(super) async fn delete_provider(
 ) -> Result<StatusCode, ApiError> {
     require_admin_session(&caller)?;
     let entry = caller.entry("sso-provider.delete", "sso-provider");
-    changed(&context, context.store.put_sso_provider(None, None, entry).await)
+    finish_change(&context, context.store.put_sso_provider(None, None, entry).await)
 }
 
 /// Sets what the members of a group may do, with immediate effect. Requires an admin login session.
@@ -102,7 +102,7 @@ pub(super) async fn set_group(
     require_admin_session(&caller)?;
     let (name, grant) = (line("name", &group.name)?, grant(&group.role, group.scope.as_ref())?);
     let entry = caller.entry("sso-group.set", format!("sso-group/{name}"));
-    changed(&context, context.store.put_sso_group(name, Some(grant), entry).await)?;
+    finish_change(&context, context.store.put_sso_group(name, Some(grant), entry).await)?;
     settings(&context).await
 }
 
@@ -117,7 +117,7 @@ pub(super) async fn delete_group(
 ) -> Result<StatusCode, ApiError> {
     require_admin_session(&caller)?;
     let entry = caller.entry("sso-group.delete", format!("sso-group/{name}"));
-    changed(&context, context.store.put_sso_group(name, None, entry).await)
+    finish_change(&context, context.store.put_sso_group(name, None, entry).await)
 }
 
 /// Switches password login on or off. Switching it off ends the sessions of local users, and requires an admin who
@@ -137,20 +137,20 @@ pub(super) async fn set_password_login(
         ));
     }
     let entry = caller.entry("password-login.set", "password-login");
-    changed(&context, context.store.set_password_login(enabled, entry).await)?;
+    finish_change(&context, context.store.set_password_login(enabled, entry).await)?;
     settings(&context).await
 }
 
 pub(super) fn require_admin_session(caller: &Caller) -> Result<(), ApiError> {
     caller.require(Role::Admin)?;
-    caller.require_person()
+    caller.require_session()
 }
 
-fn changed(context: &Context, result: Result<(), StoreError>) -> Result<StatusCode, ApiError> {
+fn finish_change(context: &Context, result: Result<(), StoreError>) -> Result<StatusCode, ApiError> {
     result.map_err(
         |error| if matches!(error, StoreError::LastAdmin) { would_lock_out() } else { error.into() },
     )?;
-    context.access_was_taken();
+    context.notify_access_changed();
     Ok(StatusCode::NO_CONTENT)
 }
 

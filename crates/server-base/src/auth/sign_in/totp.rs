@@ -25,7 +25,7 @@ use crate::http::request::{Body, PathPart};
 use crate::{Context, clock, random};
 
 const RECOVERY_CODES: usize = 10;
-const WRONG: &str =
+const INVALID_CODE: &str =
     "the code is incorrect or was already used; wait for the next one, and check your device's clock";
 
 /// Logs in with a password and a second factor.
@@ -48,9 +48,9 @@ pub(crate) async fn require(context: &Context, user: UserId, code: Option<&str>)
     let detail =
         "this user has a second factor; enter the code from the authenticator app or a recovery code";
     let code = code.ok_or_else(|| ApiError::unauthorized("totp-required", detail))?;
-    match prove(context, user, &totp, code).await? {
+    match consume_code(context, user, &totp, code).await? {
         true => Ok(()),
-        false => Err(ApiError::unauthorized("wrong-code", WRONG)),
+        false => Err(ApiError::unauthorized("wrong-code", INVALID_CODE)),
     }
 }
 
@@ -81,9 +81,9 @@ pub(super) async fn begin(
     let user = caller.session()?.user;
     verify_own(&context, client, &caller, "password", Zeroizing::new(password)).await?;
     let key = random::bytes::<20>().map_err(|error| ApiError::internal(&error))?;
-    let sealed = context.sealer.seal(&sealed_as(user), &key).map_err(|error| ApiError::internal(&error))?;
+    let sealed = context.sealer.seal(&seal_name(user), &key).map_err(|error| ApiError::internal(&error))?;
     context.store.begin_totp(user, sealed.ciphertext).await?;
-    let public = url::Url::parse(&context.about.public_url).ok();
+    let public = url::Url::parse(&context.info.public_url).ok();
     let account = format!(
         "{}@{}",
         caller.user_name(),
@@ -109,13 +109,13 @@ pub(super) async fn confirm(
     let totp = context.store.totp(session.user).await?.filter(|it| !it.enabled);
     let totp = totp
         .ok_or_else(|| ApiError::conflict("there is no second factor to confirm; create a secret first"))?;
-    let step = step_of(&context, session.user, &totp, &code)?.ok_or_else(|| invalid("code", WRONG))?;
+    let step = step_of(&context, session.user, &totp, &code)?.ok_or_else(|| invalid("code", INVALID_CODE))?;
     let codes: Result<Vec<_>, _> = (0..RECOVERY_CODES).map(|_| random::password()).collect();
     let recovery_codes = codes.map_err(|error| ApiError::internal(&error))?;
     let hashes = recovery_codes.iter().map(|it| recovery_hash(it)).collect();
     let entry = caller.entry("user.enable-totp", format!("user/{}", caller.user_name()));
     context.store.enable_totp(session, (totp.secret, step), hashes, entry).await?;
-    context.access_was_taken();
+    context.notify_access_changed();
     Ok(Json(RecoveryCodes { recovery_codes }))
 }
 
@@ -129,10 +129,15 @@ pub(super) async fn disable(
 ) -> Result<Json<TotpStatus>, ApiError> {
     let user = caller.session()?.user;
     let totp = context.store.totp(user).await?.filter(|it| it.enabled);
-    if !prove(&context, user, &totp.ok_or_else(|| ApiError::conflict("you have no second factor"))?, &code)
-        .await?
+    if !consume_code(
+        &context,
+        user,
+        &totp.ok_or_else(|| ApiError::conflict("you have no second factor"))?,
+        &code,
+    )
+    .await?
     {
-        return Err(invalid("code", WRONG));
+        return Err(invalid("code", INVALID_CODE));
     }
     context
         .store
@@ -160,14 +165,14 @@ pub(super) async fn reset(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Uses up a code or a recovery code.
-async fn prove(context: &Context, user: UserId, totp: &Totp, code: &str) -> Result<bool, ApiError> {
+/// Verifies and consumes a TOTP code or a recovery code.
+async fn consume_code(context: &Context, user: UserId, totp: &Totp, code: &str) -> Result<bool, ApiError> {
     let proof =
         step_of(context, user, totp, code)?.map_or_else(|| Proof::Other(recovery_hash(code)), Proof::Step);
-    match context.store.prove_totp(user, proof, clock::now()).await? {
-        TotpVerdict::Right => Ok(true),
+    match context.store.verify_totp(user, proof, clock::now()).await? {
+        TotpVerdict::Accepted => Ok(true),
         TotpVerdict::Locked(wait) => Err(ApiError::too_many(wait)),
-        TotpVerdict::Wrong => {
+        TotpVerdict::Rejected => {
             context.logins_failed.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(user = user.0, "wrong second factor");
             Ok(false)
@@ -175,9 +180,9 @@ async fn prove(context: &Context, user: UserId, totp: &Totp, code: &str) -> Resu
     }
 }
 
-/// The time step whose code this is: the current one or a neighbour.
+/// Returns the time step that a code matches: the current one or an adjacent one.
 fn step_of(context: &Context, user: UserId, totp: &Totp, code: &str) -> Result<Option<i64>, ApiError> {
-    let key = context.sealer.open_own(&sealed_as(user), totp.secret.clone());
+    let key = context.sealer.open_own(&seal_name(user), totp.secret.clone());
     let key = hmac::Key::new(
         hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
         &key.map_err(|error| ApiError::internal(&error))?,
@@ -204,7 +209,7 @@ fn recovery_hash(code: &str) -> TokenHash {
     TokenHash::of(code.trim())
 }
 
-fn sealed_as(user: UserId) -> String {
+fn seal_name(user: UserId) -> String {
     format!("totp/{}", user.0)
 }
 

@@ -12,8 +12,9 @@ use super::*;
 /// The requests so far, each as `METHOD QUERY` with its range and whether it has a checksum.
 type Log = Arc<Mutex<Vec<String>>>;
 
-/// `answer` gets a request's log line and how often it came before. The client's own retries are off.
-async fn serve(answer: fn(&str, usize) -> Response) -> (Object, Log) {
+/// Starts a mock server. `respond` receives a request's log line and its number of earlier occurrences. The client's
+/// own retries are disabled.
+async fn serve(respond: fn(&str, usize) -> Response) -> (Object, Log) {
     let log = Log::default();
     let seen = log.clone();
     let handle = move |request: Request| async move {
@@ -26,7 +27,7 @@ async fn serve(answer: fn(&str, usize) -> Response) -> (Object, Log) {
         let mut seen = seen.lock().unwrap();
         let earlier = seen.iter().filter(|it| **it == line).count();
         seen.push(line.clone());
-        ([("etag", "\"1\""), ("last-modified", "Thu, 01 Jan 2026 00:00:00 GMT")], answer(&line, earlier))
+        ([("etag", "\"1\""), ("last-modified", "Thu, 01 Jan 2026 00:00:00 GMT")], respond(&line, earlier))
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let builder = AmazonS3Builder::new()
@@ -51,7 +52,7 @@ fn accept() -> Response {
 
 async fn write_two_parts(object: &Object) {
     let file = tempfile::NamedTempFile::new().unwrap();
-    file.as_file().set_len(PART + 1).unwrap();
+    file.as_file().set_len(MIN_PART_SIZE + 1).unwrap();
     object.write(file.path()).await.unwrap();
 }
 
@@ -69,8 +70,8 @@ async fn only_the_part_that_failed_is_sent_again() {
 }
 
 #[tokio::test]
-async fn an_upload_that_is_gone_at_its_completion_counts_only_if_the_object_is_there() {
-    fn answer(line: &str, size: u64) -> Response {
+async fn missing_upload_at_completion_succeeds_only_if_object_exists() {
+    fn respond(line: &str, size: u64) -> Response {
         match line {
             "POST uploadId=u" => {
                 (StatusCode::NOT_FOUND, "<Error><Code>NoSuchUpload</Code></Error>").into_response()
@@ -79,15 +80,16 @@ async fn an_upload_that_is_gone_at_its_completion_counts_only_if_the_object_is_t
             _ => accept(),
         }
     }
-    write_two_parts(&serve(|line, _| answer(line, PART + 1)).await.0).await;
+    write_two_parts(&serve(|line, _| respond(line, MIN_PART_SIZE + 1)).await.0).await;
     let file = tempfile::NamedTempFile::new().unwrap();
-    file.as_file().set_len(PART + 2).unwrap();
-    let error = serve(|line, _| answer(line, PART + 1)).await.0.write(file.path()).await.unwrap_err();
+    file.as_file().set_len(MIN_PART_SIZE + 2).unwrap();
+    let error =
+        serve(|line, _| respond(line, MIN_PART_SIZE + 1)).await.0.write(file.path()).await.unwrap_err();
     assert!(error.to_string().contains("NoSuchUpload"), "{error}");
 }
 
 #[tokio::test]
-async fn a_bucket_with_object_lock_gets_checksums_once_it_has_asked() {
+async fn sends_checksums_once_object_lock_requires_them() {
     let (object, log) = serve(|line, _| match line.starts_with("PUT") && !line.ends_with("checksum") {
         true => {
             let error =
@@ -108,7 +110,7 @@ async fn a_bucket_with_object_lock_gets_checksums_once_it_has_asked() {
 }
 
 #[tokio::test]
-async fn a_download_that_breaks_continues_where_it_was() {
+async fn interrupted_download_resumes() {
     static RECEIVED: tokio::sync::Notify = tokio::sync::Notify::const_new();
     let (object, log) = serve(|line, _| match line {
         "GET bytes=3-5" => {
@@ -128,7 +130,7 @@ async fn a_download_that_breaks_continues_where_it_was() {
 
 #[test]
 fn no_upload_has_more_than_a_thousand_parts() {
-    for size in [PART + 1, 1000 * PART, 1000 * PART + 1, 4 << 40] {
+    for size in [MIN_PART_SIZE + 1, 1000 * MIN_PART_SIZE, 1000 * MIN_PART_SIZE + 1, 4 << 40] {
         assert!(size.div_ceil(part_size(size)) <= 1000 && part_size(size) <= 5 << 30);
     }
 }

@@ -15,7 +15,7 @@ use crate::value;
 use crate::writer::Durability;
 
 /// How long an issued token stays in the list after it has expired.
-const KEPT: Duration = Duration::from_secs(7 * 86_400);
+const EXPIRED_TOKEN_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
 /// Which CI jobs get a token, and what it allows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,8 +119,8 @@ impl Store {
             let Some(id) = id.optional()? else { return Ok(false) };
             // After the insert, so that SQLite never reuses an ID that the audit log names.
             let sql = "DELETE FROM api_token WHERE ci_rule IS NOT NULL AND expires_at < ?1";
-            db.conn.execute(sql, [now.before(KEPT).0])?;
-            audit::record(db, &entry.about(format!("api-token/{id}")))?;
+            db.conn.execute(sql, [now.before(EXPIRED_TOKEN_RETENTION).0])?;
+            audit::record(db, &entry.with_object(format!("api-token/{id}")))?;
             Ok(true)
         })
         .await

@@ -4,7 +4,7 @@
 use model::{Role, Scope, UnixMillis, User, UserId};
 use serde_json::json;
 
-use super::{Group, Provider, described, groups, provider};
+use super::{Group, Provider, audit_grant, groups, provider};
 use crate::accounts;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
@@ -16,11 +16,8 @@ use crate::writer::{Db, Durability};
 /// A user of the provider.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The account.
     pub user: UserId,
-    /// The account's name.
     pub name: String,
-    /// The provider.
     pub issuer: String,
     /// The provider's ID of the user.
     pub subject: String,
@@ -32,28 +29,26 @@ pub struct Identity {
     pub signed_in_at: UnixMillis,
     /// When the provider last confirmed the user.
     pub confirmed_at: UnixMillis,
-    /// When access ends without another confirmation; 0 if it has been taken away.
+    /// When access ends without another confirmation; 0 if it was revoked.
     pub access_until: UnixMillis,
-    /// Why access was taken away, or why the last check failed.
+    /// Why access was revoked, or why the last check failed.
     pub error: Option<String>,
 }
 
 /// A sign-in that the provider has confirmed.
 #[derive(Debug, Clone)]
 pub struct SignIn {
-    /// The provider.
     pub issuer: String,
     /// The provider's ID of the user.
     pub subject: String,
     /// Names for a new account; the first free one is used.
     pub names: Vec<String>,
-    /// The user's groups.
     pub groups: Vec<String>,
     /// Sealed.
     pub refresh_token: Option<Vec<u8>>,
 }
 
-/// What a check with the provider found.
+/// The result of checking a user with the provider.
 #[derive(Debug, Clone)]
 pub enum Check {
     /// The provider replaced the refresh token with this sealed one.
@@ -62,7 +57,7 @@ pub enum Check {
     Confirmed(Vec<String>),
     /// The provider no longer accepts the user.
     Refused(String),
-    /// There was no usable answer.
+    /// The provider returned no usable response.
     Failed(String),
 }
 
@@ -72,7 +67,7 @@ impl Store {
         self.read(|reader| select(&reader.conn, "1 = 1", [])).await
     }
 
-    /// The users that were last checked before `due` and hold something that gives access at `now`.
+    /// Returns the users last checked before `due` who have a valid session, API token or CI rule at `now`.
     pub async fn sso_identities_due(
         &self,
         due: UnixMillis,
@@ -148,7 +143,7 @@ impl Store {
     }
 }
 
-/// Applies changed settings to everybody who has access.
+/// Applies changed settings to all users who have access.
 pub(super) fn apply_to_all(db: &Db<'_>, entry: &AuditEntry) -> Result<(), StoreError> {
     let (provider, mapped) = (provider(db.conn)?, groups(db.conn)?);
     for identity in select(db.conn, "a.access_until > 0", [])? {
@@ -183,16 +178,17 @@ fn create(
                      checked_at) SELECT id, ?2, ?3, '[]', 0, 0, 0 FROM account WHERE name = ?1",
                 (name, &new.issuer, &new.subject),
             )?;
-            let mut after = described(grant);
-            (after["issuer"], after["subject"]) = (json!(new.issuer), json!(new.subject));
-            let entry = AuditEntry { action: "user.create", ..entry.about(format!("user/{name}")) };
+            let mut after = audit_grant(grant);
+            after["issuer"] = json!(new.issuer);
+            after["subject"] = json!(new.subject);
+            let entry = AuditEntry { action: "user.create", ..entry.with_object(format!("user/{name}")) };
             return audit::record(db, &entry.with(None, Some(after)));
         }
     }
     Err(StoreError::Exists("a user with this name"))
 }
 
-/// Gives an account what its groups grant. Returns whether that is anything.
+/// Updates an account's role and scope from its groups. Returns whether it has access.
 fn apply(
     db: &Db<'_>,
     identity: &Identity,
@@ -215,11 +211,12 @@ fn apply(
             "UPDATE account SET role = ?2, scope = ?3, version = version + 1 WHERE id = ?1",
             (id, after.0.as_str(), accounts::scope_text(after.1.as_ref())),
         )?;
-        let entry = AuditEntry { action: "user.change", ..entry.about(format!("user/{}", identity.name)) };
+        let entry =
+            AuditEntry { action: "user.change", ..entry.with_object(format!("user/{}", identity.name)) };
         if after.0 < Role::Operator || after.1.is_some() {
             accounts::revoke_join_tokens(db, &identity.name, &entry)?;
         }
-        audit::record(db, &entry.with(Some(described(&before)), Some(described(&after))))?;
+        audit::record(db, &entry.with(Some(audit_grant(&before)), Some(audit_grant(&after))))?;
     }
     Ok(true)
 }
@@ -234,7 +231,8 @@ fn end_access(db: &Db<'_>, identity: &Identity, reason: &str, entry: &AuditEntry
     }
     db.conn.execute("UPDATE account SET access_until = 0, version = version + 1 WHERE id = ?1", [id])?;
     db.conn.execute("DELETE FROM session WHERE account_id = ?1", [id])?;
-    let entry = AuditEntry { action: "user.end-access", ..entry.about(format!("user/{}", identity.name)) };
+    let entry =
+        AuditEntry { action: "user.end-access", ..entry.with_object(format!("user/{}", identity.name)) };
     accounts::revoke_join_tokens(db, &identity.name, &entry)?;
     audit::record(db, &entry.with(None, Some(json!({ "reason": reason }))))
 }

@@ -11,7 +11,7 @@ use crate::store::Store;
 use crate::writer::Durability;
 
 /// From this many wrong codes in a row, each one locks the second factor: for 30 s at first, doubling up to 64 minutes.
-const FREE_FAILURES: i64 = 5;
+const LOCKOUT_THRESHOLD: i64 = 5;
 
 /// A user's second factor.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,11 +36,11 @@ pub enum Proof {
 /// The result of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TotpVerdict {
-    /// Accepted, and used up.
-    Right,
+    /// Accepted and consumed.
+    Accepted,
     /// Wrong or already used.
-    Wrong,
-    /// Not examined: there were too many failures, and this much time is left.
+    Rejected,
+    /// Locked after too many failures; holds the remaining time.
     Locked(Duration),
 }
 
@@ -90,7 +90,7 @@ impl Store {
         recovery_codes: Vec<TokenHash>,
         entry: AuditEntry,
     ) -> Result<(), StoreError> {
-        let (user, kept) = (session.user.0, session.hash.0);
+        let (user, current_session) = (session.user.0, session.hash.0);
         self.write(Durability::Durable, 1, move |db| {
             let sql =
                 "UPDATE totp SET last_step = ?2 WHERE account_id = ?1 AND secret = ?3 AND last_step IS NULL";
@@ -103,14 +103,17 @@ impl Store {
                     (user, code.0),
                 )?;
             }
-            db.conn.execute("DELETE FROM session WHERE account_id = ?1 AND sha256 <> ?2", (user, kept))?;
+            db.conn.execute(
+                "DELETE FROM session WHERE account_id = ?1 AND sha256 <> ?2",
+                (user, current_session),
+            )?;
             audit::record(db, &entry)
         })
         .await
     }
 
-    /// Decides an attempt. Durable.
-    pub async fn prove_totp(
+    /// Verifies a code and updates the lockout. Durable.
+    pub async fn verify_totp(
         &self,
         user: UserId,
         proof: Proof,
@@ -120,7 +123,7 @@ impl Store {
             let sql = "SELECT failures, locked_until FROM totp WHERE account_id = ?1";
             let found =
                 db.conn.query_row(sql, [user.0], |row| Ok((row.get::<_, i64>(0)?, UnixMillis(row.get(1)?))));
-            let Some((failures, locked_until)) = found.optional()? else { return Ok(TotpVerdict::Wrong) };
+            let Some((failures, locked_until)) = found.optional()? else { return Ok(TotpVerdict::Rejected) };
             if locked_until > now {
                 return Ok(TotpVerdict::Locked(locked_until.since(now)));
             }
@@ -135,13 +138,13 @@ impl Store {
                 )?,
             };
             let failures = if used > 0 { 0 } else { failures + 1 };
-            let until = match failures - FREE_FAILURES {
+            let until = match failures - LOCKOUT_THRESHOLD {
                 ..0 => 0,
                 excess => now.0 + (30_000 << excess.min(7)),
             };
             let sql = "UPDATE totp SET failures = ?2, locked_until = ?3 WHERE account_id = ?1";
             db.conn.execute(sql, (user.0, failures, until))?;
-            Ok(if used > 0 { TotpVerdict::Right } else { TotpVerdict::Wrong })
+            Ok(if used > 0 { TotpVerdict::Accepted } else { TotpVerdict::Rejected })
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! Figures about the agents of one scope.
+//! Statistics for the agents of one scope.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use opamp_proto::InstanceUid;
 use super::VersionCount;
 use crate::agents::list::{connected, last_id};
 use crate::agents::posting::Chunk;
-use crate::agents::query::Figures;
+use crate::agents::query::FleetStats;
 use crate::agents::select::Selected;
 use crate::cluster::Live;
 use crate::error::StoreError;
@@ -17,16 +17,19 @@ use crate::store::Store;
 use crate::value::{self, unsigned};
 
 impl Store {
-    /// The figures of a scope.
-    pub async fn scope_figures(&self, scope: Scope) -> Result<Figures, StoreError> {
+    /// Returns the statistics of a scope.
+    pub async fn scope_stats(&self, scope: Scope) -> Result<FleetStats, StoreError> {
         self.read_snapshot(move |reader| {
             let selected = Selected::within(&reader.conn, &Selector::everything(), Some(&scope))?;
-            Ok(Figures { failures: failures(&reader.conn, &selected)?, ..counted(&reader.conn, &selected)? })
+            Ok(FleetStats {
+                failures: failures(&reader.conn, &selected)?,
+                ..count_agents(&reader.conn, &selected)?
+            })
         })
         .await
     }
 
-    /// Those of these keys that an agent of the scope has, as an attribute or a label.
+    /// Returns those of `keys` that an agent in the scope has as an attribute or label.
     pub async fn keys_in(&self, scope: Scope, keys: Vec<String>) -> Result<Vec<String>, StoreError> {
         self.read_snapshot(move |reader| {
             let selected = Selected::within(&reader.conn, &Selector::everything(), Some(&scope))?;
@@ -51,14 +54,14 @@ impl Store {
     }
 }
 
-fn counted(conn: &Connection, selected: &Selected) -> Result<Figures, StoreError> {
+fn count_agents(conn: &Connection, selected: &Selected) -> Result<FleetStats, StoreError> {
     let live = connected(&Live::load(conn)?);
     let columns = format!(
         "CASE WHEN NOT ({live}) THEN 2 WHEN a.silent_since IS NULL THEN 0 ELSE 1 END,
          CASE WHEN {live} AND a.healthy = 0 THEN 1 ELSE 0 END, coalesce(c.state, 0), a.name, a.version"
     );
     let from = "FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id WHERE a.replaced_by IS NULL";
-    // PostgreSQL filters and counts; SQLite hands over every row.
+    // PostgreSQL filters and counts; SQLite returns every row.
     let (sql, values) = if conn.is_postgres() {
         let (bitmap, test) = crate::agents::pushdown::bitmap(selected, last_id(conn)?);
         let rest = format!("AND get_bit(?1, a.id) {test} GROUP BY 3, 4, 5, 6, 7");
@@ -66,14 +69,14 @@ fn counted(conn: &Connection, selected: &Selected) -> Result<Figures, StoreError
     } else {
         (format!("SELECT a.id, 1, {columns} {from}"), Vec::new())
     };
-    let (mut figures, mut versions) = (Figures::default(), BTreeMap::<(String, String), u64>::new());
+    let (mut stats, mut versions) = (FleetStats::default(), BTreeMap::<(String, String), u64>::new());
     let mut statement = conn.prepare_cached(&sql)?;
     let mut rows = statement.query(params_from_iter(values))?;
     while let Some(row) = rows.next()? {
         if !selected.contains(row.get(0)?) {
             continue;
         }
-        let (count, agents) = (unsigned(row.get(1)?), &mut figures.agents);
+        let (count, agents) = (unsigned(row.get(1)?), &mut stats.agents);
         match row.get::<_, i64>(2)? {
             0 => agents.connected += count,
             1 => agents.silent += count,
@@ -82,16 +85,16 @@ fn counted(conn: &Connection, selected: &Selected) -> Result<Figures, StoreError
         agents.total += count;
         agents.unhealthy += count * unsigned(row.get(3)?);
         let state = ConfigState::from_number(row.get(4)?).unwrap_or(ConfigState::Unmanaged);
-        *figures.configs.entry(state).or_default() += count;
+        *stats.configs.entry(state).or_default() += count;
         *versions.entry((row.get(5)?, row.get(6)?)).or_default() += count;
     }
-    figures.versions.extend(versions.into_iter().map(|((name, version), agents)| VersionCount {
+    stats.versions.extend(versions.into_iter().map(|((name, version), agents)| VersionCount {
         name,
         version,
         agents,
     }));
-    figures.versions.sort_by_key(|it| std::cmp::Reverse(it.agents));
-    Ok(figures)
+    stats.versions.sort_by_key(|it| std::cmp::Reverse(it.agents));
+    Ok(stats)
 }
 
 fn failures(

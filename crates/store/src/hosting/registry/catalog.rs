@@ -1,4 +1,4 @@
-//! What the registry holds and what releases need of it. Garbage collection is decided here, without I/O.
+//! The registry's contents and their use by releases. Garbage collection is computed here, without I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,15 +10,13 @@ pub type ManifestKey = (String, String);
 /// A manifest without its content.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CatalogManifest {
-    /// Its tags.
     pub tags: Vec<String>,
     /// Whether a user pushed one of them, as opposed to a build.
     pub user_tagged: bool,
     /// The digests of its layers and configuration, or of an index's manifests.
     pub children: Vec<String>,
-    /// Who pushed it.
     pub pushed_by: String,
-    /// When, in Unix milliseconds.
+    /// In Unix milliseconds.
     pub pushed_at: i64,
     /// When it was last pushed or reused.
     pub touched_at: i64,
@@ -42,7 +40,6 @@ pub struct ImageUse {
 /// The whole registry.
 #[derive(Debug, Clone, Default)]
 pub struct Catalog {
-    /// The manifests.
     pub manifests: BTreeMap<ManifestKey, CatalogManifest>,
     /// Size and last use of each blob, by digest.
     pub blobs: BTreeMap<String, (u64, UnixMillis)>,
@@ -50,17 +47,16 @@ pub struct Catalog {
 
 /// What garbage collection keeps, besides the tags that users pushed.
 #[derive(Debug, Clone, Copy)]
-pub struct Keep {
+pub struct RetentionPolicy {
     /// Anything pushed or reused after this time.
     pub since: UnixMillis,
     /// The images of this many releases per service, and of every active one. `None`: of all releases.
     pub releases: Option<u32>,
 }
 
-/// What nothing needs.
+/// Unreferenced manifests and blobs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Garbage {
-    /// Manifests.
     pub manifests: Vec<ManifestKey>,
     /// Blob digests.
     pub blobs: Vec<String>,
@@ -92,7 +88,7 @@ impl Catalog {
     }
 
     /// Mark and sweep.
-    pub fn garbage(&self, keep: Keep) -> Garbage {
+    pub fn garbage(&self, keep: RetentionPolicy) -> Garbage {
         let retained = |it: &ImageUse| it.active || keep.releases.is_none_or(|count| it.newer < count);
         let roots = self.manifests.iter().filter(|(_, it)| {
             it.user_tagged || it.touched_at > keep.since.0 || it.releases.iter().any(retained)
@@ -134,7 +130,7 @@ mod tests {
             catalog.blobs.insert(digest.into(), (5, UnixMillis(at)));
         }
         let collected = |releases| {
-            let garbage = catalog.garbage(Keep { since: UnixMillis(10), releases });
+            let garbage = catalog.garbage(RetentionPolicy { since: UnixMillis(10), releases });
             let manifests = garbage.manifests.into_iter().map(|(_, digest)| digest);
             (manifests.chain(garbage.blobs).collect::<Vec<_>>().join(" "), garbage.size_bytes)
         };

@@ -1,11 +1,11 @@
-//! Several servers on one database: leases, the fence, the outbox and agents that move.
+//! Several servers on one database: leases, fencing, the outbox and agents that move between servers.
 
 use std::time::Duration;
 
 use model::{ConnectionState, Selector, UnixMillis};
 use opamp_proto::Part;
-use store::{AgentQuery, AgentWrite, Forgotten, Mark, OpenOptions, Store, StoreError};
-use testkit::{Postgres, soon};
+use store::{AgentQuery, AgentWrite, ForgetOutcome, Mark, OpenOptions, Store, StoreError};
+use testkit::{Postgres, with_deadline};
 
 use crate::world::{NOW, World, entry, health, join, uid, with_part};
 
@@ -32,7 +32,7 @@ async fn an_evicted_server_can_neither_write_nor_renew_and_its_agents_are_discon
     let listed: Vec<_> = members.iter().map(|member| (member.epoch, member.address.as_str())).collect();
     assert_eq!(listed, [(1, "one:1"), (2, "")]);
     assert_eq!(two.store.agent_counts().await.unwrap().connected, 1);
-    assert_eq!(two.store.forget_agent(uid(1), entry()).await.unwrap(), Forgotten::Connected);
+    assert_eq!(two.store.forget_agent(uid(1), entry()).await.unwrap(), ForgetOutcome::Connected);
     assert_eq!(two.store.expire_agents(UnixMillis(i64::MAX), 10).await.unwrap(), []);
 
     assert!(!two.store.evict(1, HOUR).await.unwrap(), "its lease is fresh");
@@ -80,30 +80,30 @@ async fn an_agent_moves_in_both_directions_and_late_writes_change_nothing() {
     one.enrol(1, &[]).await;
     for (round, from, to) in [(1_u8, &one, &two), (2, &two, &one), (3, &one, &two)] {
         let since = 100 * i64::from(round);
-        let left = from.epoch(u64::from(round));
+        let old_epoch = from.epoch(u64::from(round));
         let report =
             to.store.write_agents(vec![to.session(1, u64::from(round) + 1, at(since))]).await.unwrap();
-        assert_eq!((report.written, report.moved), (1, vec![(uid(1), left)]));
-        let old = AgentWrite::new(uid(1), left, at(since - 1));
+        assert_eq!((report.written, report.moved), (1, vec![(uid(1), old_epoch)]));
+        let old = AgentWrite::new(uid(1), old_epoch, at(since - 1));
         for late in [
             AgentWrite { mark: Some(Mark::Disconnected(at(since + 1))), ..old.clone() },
             AgentWrite { mark: Some(Mark::Silent(at(since + 1))), ..old.clone() },
             with_part(old, Part::Health, &health(false, "late")),
-            from.session(1, left.session, at(since - 1)),
+            from.session(1, old_epoch.session, at(since - 1)),
         ] {
             let report = from.store.write_agents(vec![late]).await.unwrap();
-            assert_eq!((report.written, report.superseded), (0, vec![(uid(1), left)]));
+            assert_eq!((report.written, report.superseded), (0, vec![(uid(1), old_epoch)]));
         }
         assert_eq!(owner(from).await, Some(to.store.server_epoch().0));
         let agent = from.store.get_agent(uid(1)).await.unwrap().unwrap().summary;
         assert_eq!((agent.state, agent.healthy), (ConnectionState::Connected, None));
     }
     // A server whose clock is behind gets the agent once its old session has ended.
-    let gone = AgentWrite {
+    let disconnect = AgentWrite {
         mark: Some(Mark::Disconnected(at(400))),
         ..AgentWrite::new(uid(1), two.epoch(4), at(400))
     };
-    assert!(written(&two, gone).await);
+    assert!(written(&two, disconnect).await);
     assert_eq!(owner(&one).await, None);
     assert!(written(&one, one.session(1, 9, at(0))).await);
     assert_eq!(owner(&two).await, Some(1));
@@ -130,13 +130,13 @@ async fn servers_share_the_attribute_index_and_survive_each_others_sweeps() {
 }
 
 #[tokio::test]
-async fn notices_arrive_in_order_and_a_reader_that_fell_behind_is_told() {
+async fn notices_arrive_in_order_and_a_lagging_reader_detects_the_gap() {
     let postgres = Postgres::start();
     let (one, two) = (join(&postgres.url()).await, join(&postgres.url()).await);
-    soon("the listener connects", two.store.notified()).await;
+    with_deadline("the listener connects", two.store.notified()).await;
     let start = two.store.notices_after(None).await.unwrap().last;
     one.store.publish(vec!["a".into(), "b".into()]).await.unwrap();
-    soon("the notification", two.store.notified()).await;
+    with_deadline("the notification", two.store.notified()).await;
     two.store.publish(vec!["c".into()]).await.unwrap();
     let notices = two.store.notices_after(Some(start)).await.unwrap();
     assert_eq!(notices.items, [(1, "a".into()), (1, "b".into()), (2, "c".into())]);

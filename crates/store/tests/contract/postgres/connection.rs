@@ -4,7 +4,7 @@ use std::process::Command;
 
 use store::{AuditQuery, StoreError};
 use testkit::postgres::psql;
-use testkit::{Authority, Postgres, soon};
+use testkit::{Authority, Postgres, with_deadline};
 
 use super::{chain, try_open};
 use crate::world::{entry, join};
@@ -14,7 +14,7 @@ async fn calls_fail_while_the_database_is_down_and_nothing_acknowledged_is_lost(
     let postgres = Postgres::start();
     let store = join(&postgres.url()).await.store;
     let count = async || store.audit_count(AuditQuery::default()).await;
-    soon("the listener connects", store.notified()).await;
+    with_deadline("the listener connects", store.notified()).await;
     let before = count().await.unwrap();
     store.renew_lease("a:1").await.unwrap();
 
@@ -24,7 +24,7 @@ async fn calls_fail_while_the_database_is_down_and_nothing_acknowledged_is_lost(
     for _ in 0..6 {
         assert_eq!(count().await.unwrap(), before + 1);
     }
-    soon("the listener reconnects", store.notified()).await;
+    with_deadline("the listener reconnects", store.notified()).await;
 
     postgres.stop();
     for error in [store.record_action(entry()).await.unwrap_err(), count().await.unwrap_err()] {
@@ -111,8 +111,8 @@ fn version_1_certificates_with_only_a_common_name_work_as_in_libpq() {
         openssl req -newkey rsa:2048 -nodes -keyout server.key -out server.csr -subj "/CN=$0"
         openssl x509 -req -in server.csr -CA root.crt -CAkey root.key -set_serial 2 -out server.crt
         openssl x509 -in server.crt -noout -text | grep 'Version: 1'"#;
-    let made = Command::new("sh").args(["-c", script, postgres.host()]).current_dir(&directory).output();
-    assert!(made.as_ref().unwrap().status.success(), "{made:?}");
+    let generated = Command::new("sh").args(["-c", script, postgres.host()]).current_dir(&directory).output();
+    assert!(generated.as_ref().unwrap().status.success(), "{generated:?}");
     let path = |name: &str| directory.path().join(name).display().to_string();
     let read = |name| std::fs::read_to_string(path(name)).unwrap();
     let tls = |url: &str| store::inspect(url).map(|it| it.tls).map_err(|error| chain(&error));

@@ -1,4 +1,4 @@
-//! The schema on PostgreSQL: who may create or upgrade it, and that it fits SQLite's and every statement.
+//! The schema on PostgreSQL: creation and upgrade guards, parity with SQLite, and validity of every statement.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -69,7 +69,7 @@ async fn both_databases_have_the_same_columns_and_postgresql_accepts_every_const
     postgres.psql(&script);
 }
 
-/// String literals that are whole statements. The contract tests cover those that are put together at run time.
+/// Collects the string literals that are complete statements. The contract tests cover those built at run time.
 fn collect_statements(path: &Path, statements: &mut Vec<String>) {
     const SQLITE_ONLY: [&str; 5] = ["backup.rs", "copy.rs", "migrate.rs", "transfer.rs", "dialect.rs"];
     if path.is_dir() {

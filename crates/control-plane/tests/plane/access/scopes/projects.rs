@@ -1,8 +1,8 @@
-//! A scope's projects, and the indirect ways to another scope's: hosts, networks, volumes, images and domains.
+//! Scope isolation for projects, including indirect paths: hosts, networks, volumes, images and domains.
 
 use serde_json::{Value, json};
 
-use super::{Teams, compose, refused};
+use super::{Teams, assert_refused, compose};
 
 const DEPLOY: (&str, &str) = ("POST", "/projects/ant-shop/deployments");
 
@@ -17,7 +17,7 @@ async fn a_deployment_cannot_name_what_belongs_to_another_scope() {
     zebra.deploy(&web("x-muster: {domains: [{name: zebra.test, https: false}]}", "")).await;
     teams.push(zebra).await;
     let (network, volume) = ("networks: [net]", "volumes: ['v:/v']");
-    for (text, words) in [
+    for (text, message) in [
         (web("x-muster: {placement: {host: zebra-host}}", ""), "no eligible host"),
         (web("x-muster: {placement: {selector: team=zebra}}", ""), "no eligible host"),
         (
@@ -36,10 +36,10 @@ async fn a_deployment_cannot_name_what_belongs_to_another_scope() {
         ("services: {web: {image: 'muster.internal/zebra-shop/app:1'}}".to_owned(), "outside your scope"),
     ] {
         let mut body = compose(&text);
-        body["allow_host_access"] = words.contains("without").into();
-        refused(ant, DEPLOY, body, (409, words)).await;
+        body["allow_host_access"] = message.contains("without").into();
+        assert_refused(ant, DEPLOY, body, (409, message)).await;
     }
-    for (build, top, words) in [
+    for (build, top, message) in [
         ("cache_from: [muster.internal/zebra-shop/app]", "", "outside your scope"),
         ("", "x-muster: {build: {registry: muster.internal/zebra-shop}}", "outside your scope"),
         ("", "x-muster: {build: {host: zebra-host}}", "cannot build"),
@@ -48,19 +48,19 @@ async fn a_deployment_cannot_name_what_belongs_to_another_scope() {
             "services: {{web: {{build: {{context: 'https://git.example/a.git', {build}}}}}}}\n{top}"
         ));
         body["build"] = json!({});
-        refused(ant, ("POST", "/projects/ant-shop/builds"), body, (409, words)).await;
+        assert_refused(ant, ("POST", "/projects/ant-shop/builds"), body, (409, message)).await;
     }
 
     teams
         .ant
         .deploy(&web("deploy: {mode: global}, networks: [net]", "networks: {net: {name: ant-shop_shared}}"))
         .await;
-    assert_eq!([&teams.ant, zebra].map(|it| it.host.seen.lock().unwrap().replicas.len()), [1, 1]);
+    assert_eq!([&teams.ant, zebra].map(|it| it.host.observed.lock().unwrap().replicas.len()), [1, 1]);
     let domain = json!({ "name": "zebra.test", "path": "/api", "project": "ant-shop", "service": "web" });
-    refused(ant, ("POST", "/domains"), domain, (409, "outside your scope")).await;
+    assert_refused(ant, ("POST", "/domains"), domain, (409, "outside your scope")).await;
     let mut body = compose("services: {web: {build: 'https://git.example/a.git'}}");
     body["build"] = json!({});
-    assert_eq!(ant.done("POST", "/projects/ant-shop/builds", body).await["items"][0]["host"], "ant-host");
+    assert_eq!(ant.call_ok("POST", "/projects/ant-shop/builds", body).await["items"][0]["host"], "ant-host");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -89,21 +89,21 @@ async fn the_registry_serves_a_scope_only_its_own_repositories() {
 async fn hosts_stay_in_their_scope_and_a_shared_one_is_read_only() {
     let teams = Teams::start().await;
     let (ant, admin, host) = (&teams.ant.user, &teams.admin, ("PATCH", "/hosts/ant-host"));
-    refused(ant, host, json!({ "labels": { "team": "zebra" } }), (403, "out of a scope")).await;
-    ant.done("PATCH", host.1, json!({ "labels": { "team": "ant", "disk": "ssd" } })).await;
+    assert_refused(ant, host, json!({ "labels": { "team": "zebra" } }), (403, "out of a scope")).await;
+    ant.call_ok("PATCH", host.1, json!({ "labels": { "team": "ant", "disk": "ssd" } })).await;
     for (project, host) in [("zebra-shop", "ant-host"), ("ant-shop", "zebra-host")] {
         let body = compose(&web(&format!("x-muster: {{placement: {{host: {host}}}}}"), ""));
-        let begun = admin.done("POST", &format!("/projects/{project}/deployments"), body).await;
+        let started = admin.call_ok("POST", &format!("/projects/{project}/deployments"), body).await;
         admin
-            .when("done", &format!("/deployments/{}", begun["id"].as_str().unwrap()), |it| {
+            .poll_until("done", &format!("/deployments/{}", started["id"].as_str().unwrap()), |it| {
                 it["state"] == "done"
             })
             .await;
     }
-    assert_eq!(ant.done("GET", host.1, Value::Null).await["replicas"], 0);
-    refused(ant, ("POST", "/hosts/ant-host/drain"), json!({}), (403, "outside your scope")).await;
-    refused(ant, ("GET", "/hosts/ant-host/log"), Value::Null, (403, "outside your scope")).await;
-    refused(
+    assert_eq!(ant.call_ok("GET", host.1, Value::Null).await["replicas"], 0);
+    assert_refused(ant, ("POST", "/hosts/ant-host/drain"), json!({}), (403, "outside your scope")).await;
+    assert_refused(ant, ("GET", "/hosts/ant-host/log"), Value::Null, (403, "outside your scope")).await;
+    assert_refused(
         ant,
         ("POST", "/services/ant-shop/web/scale"),
         json!({ "replicas": 2 }),
@@ -117,10 +117,11 @@ async fn a_token_for_one_project_deploys_it_on_the_hosts_of_its_owner() {
     let teams = Teams::start().await;
     let new = json!({ "label": "ci", "role": "operator", "scope": { "projects": ["ant-shop"] } });
     for (owner, status) in [(&teams.ant.user, 409), (&teams.admin, 201)] {
-        let made = owner.done("POST", "/api-tokens", new.clone()).await;
+        let created = owner.call_ok("POST", "/api-tokens", new.clone()).await;
         let request = teams.client.post(format!("{}/api/v1{}", teams.world.url(), DEPLOY.1));
         let body = compose(&web("x-muster: {placement: {host: zebra-host}}", ""));
-        let answer = request.bearer_auth(made["token"].as_str().unwrap()).json(&body).send().await.unwrap();
-        assert_eq!(answer.status(), status);
+        let response =
+            request.bearer_auth(created["token"].as_str().unwrap()).json(&body).send().await.unwrap();
+        assert_eq!(response.status(), status);
     }
 }

@@ -20,26 +20,26 @@ struct Call {
 /// Creates one of each kind of object, and returns the value of each path parameter, by the start of its route.
 async fn objects(teams: &Teams) -> Vec<(&'static str, String)> {
     let (Team { user, uid, .. }, id) = (&teams.zebra, |it: Value| it["id"].as_str().unwrap().to_owned());
-    let post = async |path: &str, body| id(user.done("POST", path, body).await);
+    let post = async |path: &str, body| id(user.call_ok("POST", path, body).await);
     let deployment = teams.zebra.deploy(SHOP).await;
     teams.push(&teams.zebra).await;
     for path in ["/projects/zebra-shop/secrets/zebra-secret", "/config-secrets/zebra-secret"] {
-        user.done("PUT", path, json!({ "content": "c2VjcmV0LXZhbHVl" })).await;
+        user.call_ok("PUT", path, json!({ "content": "c2VjcmV0LXZhbHVl" })).await;
     }
     let service =
         json!({ "name": "zebra.test", "project": "zebra-shop", "service": "zebra-web", "https": false });
-    user.done("POST", "/domains", service).await;
+    user.call_ok("POST", "/domains", service).await;
     let volume = json!({ "project": "zebra-shop", "volume": "zebra-data" });
     vec![
         ("/deployments/", deployment),
         ("/assignments/", id(teams.zebra.assign(0).await)),
-        ("/tokens/", id(user.done("GET", "/tokens", Value::Null).await["items"][0].clone())),
+        ("/tokens/", id(user.call_ok("GET", "/tokens", Value::Null).await["items"][0].clone())),
         ("/api-tokens/", post("/api-tokens", json!({ "label": "zebra-ci", "role": "viewer" })).await),
         ("/views/", post("/views", json!({ "name": "zebra-view", "query": {} })).await),
         ("/restarts/", post("/restarts", json!({ "agents": [uid] })).await),
         ("/tasks/", post("/projects/zebra-shop/services/zebra-web/runs", json!({ "command": ["a"] })).await),
         ("/backups/", post("/backups", volume).await),
-        ("/volumes/", id(user.done("GET", "/volumes", Value::Null).await["items"][0].clone())),
+        ("/volumes/", id(user.call_ok("GET", "/volumes", Value::Null).await["items"][0].clone())),
         ("/configs/", "zebra-config".to_owned()),
         ("/config-secrets/", "zebra-secret".to_owned()),
         ("/projects/", "zebra-secret".to_owned()),
@@ -115,10 +115,10 @@ fn calls(uid: &str, objects: &[(&str, String)]) -> Vec<Call> {
                 ("config", "zebra-config"),
                 ("reference", "zebra-shop/app:1"),
             ];
-            let is_taken = |name: &str| parameters.iter().any(|it| it["in"] == "query" && it["name"] == name);
+            let accepts = |name: &str| parameters.iter().any(|it| it["in"] == "query" && it["name"] == name);
             let query: Vec<_> = named
                 .iter()
-                .filter(|it| is_taken(it.0))
+                .filter(|it| accepts(it.0))
                 .map(|(name, value)| format!("{name}={value}"))
                 .collect();
             let body = body(operation["operationId"].as_str().unwrap(), uid, object("/backups/"));
@@ -138,12 +138,12 @@ fn calls(uid: &str, objects: &[(&str, String)]) -> Vec<Call> {
             }
         }
     }
-    let ends_project = |route: &str| route.ends_with("{project}") || route.ends_with("{service}");
+    let deletes_project = |route: &str| route.ends_with("{project}") || route.ends_with("{service}");
     calls.sort_by_key(|it| {
         (
             it.method == "DELETE",
             it.method != "GET",
-            ends_project(&it.route),
+            deletes_project(&it.route),
             std::cmp::Reverse(it.route.len()),
         )
     });
@@ -153,12 +153,12 @@ fn calls(uid: &str, objects: &[(&str, String)]) -> Vec<Call> {
 async fn send(teams: &Teams, team: &Team, call: &Call) -> (u16, String) {
     let url = format!("{}/api/v1{}", teams.world.url(), call.path);
     let request = teams.client.request(call.method.parse().unwrap(), url).bearer_auth(&team.token);
-    let answer = if call.body.is_null() { request } else { request.json(&call.body) }.send().await.unwrap();
-    let status = answer.status().as_u16();
-    (status, if call.route == "/events" { String::new() } else { answer.text().await.unwrap() })
+    let response = if call.body.is_null() { request } else { request.json(&call.body) }.send().await.unwrap();
+    let status = response.status().as_u16();
+    (status, if call.route == "/events" { String::new() } else { response.text().await.unwrap() })
 }
 
-/// Whether a response has a name of the team, other than one that a refusal repeats from its request.
+/// Whether a response contains one of the team's names, other than one that an error echoes from the request.
 fn leaks(call: &Call, (status, text): &(u16, String), uid: &str) -> bool {
     let (sent, mut text) = (format!("{} {}", call.path, call.body), text.clone());
     let words = sent.split(|c: char| !c.is_alphanumeric() && !"-.".contains(c));
@@ -183,30 +183,30 @@ async fn no_operation_lets_a_user_read_or_change_another_scope() {
     let mut calls = calls(uid, &objects);
     // These change the caller's own login.
     calls.retain(|it| it.method == "GET" || !it.route.starts_with("/session"));
-    let changes = async || teams.admin.done("GET", "/audit?actor=ant-user", Value::Null).await;
-    let (before, mut faults) = (changes().await, Vec::new());
-    let mut answers = Vec::new();
+    let changes = async || teams.admin.call_ok("GET", "/audit?actor=ant-user", Value::Null).await;
+    let (before, mut failures) = (changes().await, Vec::new());
+    let mut responses = Vec::new();
     for call in &calls {
-        let answer = send(&teams, &teams.ant, call).await;
-        let names_one = call.route.contains('{');
-        if leaks(call, &answer, uid) || answer.0 >= 500 || (names_one && answer.0 < 400) {
-            faults.push(format!("another scope: {call:?}: {answer:?}"));
+        let response = send(&teams, &teams.ant, call).await;
+        let names_object = call.route.contains('{');
+        if leaks(call, &response, uid) || response.0 >= 500 || (names_object && response.0 < 400) {
+            failures.push(format!("another scope: {call:?}: {response:?}"));
         }
-        answers.push(answer);
+        responses.push(response);
     }
     assert_eq!(changes().await, before, "every change is audited");
 
     // The same calls do read and change for the owner, unless they are closed to every scope.
     let (mut reads, mut writes) = (0, 0);
-    for (call, foreign) in calls.iter().zip(answers) {
-        let answer = send(&teams, &teams.zebra, call).await;
-        reads += usize::from(call.method == "GET" && leaks(call, &answer, uid));
-        writes += usize::from(call.method != "GET" && answer.0 < 300 && foreign.0 >= 400);
-        if answer.1.contains("in your scope") || (answer.0 == 403 && foreign.0 != 403) {
-            faults.push(format!("the owner: {call:?}: {answer:?}"));
+    for (call, foreign) in calls.iter().zip(responses) {
+        let response = send(&teams, &teams.zebra, call).await;
+        reads += usize::from(call.method == "GET" && leaks(call, &response, uid));
+        writes += usize::from(call.method != "GET" && response.0 < 300 && foreign.0 >= 400);
+        if response.1.contains("in your scope") || (response.0 == 403 && foreign.0 != 403) {
+            failures.push(format!("the owner: {call:?}: {response:?}"));
         }
     }
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(reads >= 35 && writes >= 25, "the owner read {reads} times and wrote {writes} times");
     let metrics = teams.client.get(format!("{}/metrics", teams.world.url())).bearer_auth(&teams.ant.token);
     assert_eq!(metrics.send().await.unwrap().status(), 403);

@@ -1,4 +1,4 @@
-//! CI jobs trade their OIDC token for an API token.
+//! CI jobs exchange their OIDC token for an API token.
 
 use api::session::sign_in::{CiLogin, CiRule};
 use base64::Engine;
@@ -6,7 +6,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, from_value, json};
 
 use super::provider::{key, now};
-use super::{Setup, assert_fails, is_out, rights};
+use super::{Setup, assert_fails, is_signed_out, rights};
 
 fn rule(issuer: &str, claims: &Value) -> CiRule {
     let rule = json!({
@@ -21,10 +21,11 @@ async fn only_a_job_that_meets_the_rule_gets_a_short_lived_scoped_token() {
     let setup = Setup::start().await;
     let claims = json!({"repository": "acme/*", "ref": "refs/*/v*.0", "ref_protected": "true"});
     setup.admin.create_ci_rule(&rule(&setup.provider.issuer, &claims)).await.unwrap();
-    let job = setup.world.stranger();
-    let trade = async |token: String| job.login_from_ci(&CiLogin { rule: "deploy".to_owned(), token }).await;
+    let job = setup.world.anonymous_client();
+    let exchange =
+        async |token: String| job.login_from_ci(&CiLogin { rule: "deploy".to_owned(), token }).await;
     let valid = json!({"repository": "acme/shop", "ref": "refs/tags/v1.0", "ref_protected": true});
-    for (claim, value, words) in [
+    for (claim, value, message) in [
         ("repository", json!("acme-fork/shop"), "claim repository is \"acme-fork/shop\""),
         ("repository", json!("x/acme/shop"), "does not allow"),
         ("ref", json!("refs/tags/v1.0-rc"), "does not allow"),
@@ -36,28 +37,32 @@ async fn only_a_job_that_meets_the_rule_gets_a_short_lived_scoped_token() {
     ] {
         let mut claims = valid.clone();
         claims[claim] = value;
-        assert_fails(trade(setup.provider.token(&claims, None)).await, 401, words);
+        assert_fails(exchange(setup.provider.token(&claims, None)).await, 401, message);
     }
-    assert_fails(trade(setup.provider.token(&valid, Some(&key()))).await, 401, "signature");
+    assert_fails(exchange(setup.provider.token(&valid, Some(&key()))).await, 401, "signature");
     let token = setup.provider.token(&valid, None);
     for algorithm in ["none", "HS256", "RS256"] {
         let header = URL_SAFE_NO_PAD.encode(json!({ "alg": algorithm }).to_string());
-        assert_fails(trade(format!("{header}.{}", token.split_once('.').unwrap().1)).await, 401, "signature");
+        assert_fails(
+            exchange(format!("{header}.{}", token.split_once('.').unwrap().1)).await,
+            401,
+            "signature",
+        );
     }
 
-    let issued = trade(token.clone()).await.unwrap();
-    let left = server_base::clock::parse(&issued.expires_at).unwrap().0 / 1000 - now();
-    assert!((300..=600).contains(&left), "{left}");
-    let client = setup.world.stranger().with_token(Some(issued.token));
+    let issued = exchange(token.clone()).await.unwrap();
+    let remaining = server_base::clock::parse(&issued.expires_at).unwrap().0 / 1000 - now();
+    assert!((300..=600).contains(&remaining), "{remaining}");
+    let client = setup.world.anonymous_client().with_token(Some(issued.token));
     assert_eq!(rights(&client).await, json!(["operator", ["shop"]]));
     setup.admin.delete_ci_rule("deploy").await.unwrap();
-    assert!(is_out(&client).await);
-    assert_fails(trade(token).await, 401, "there is no CI rule");
+    assert!(is_signed_out(&client).await);
+    assert_fails(exchange(token).await, 401, "there is no CI rule");
     setup.world.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rule_that_would_admit_strangers_is_refused() {
+async fn rejects_rule_that_admits_third_party_jobs() {
     let setup = Setup::start().await;
     // Creating a rule sends no request to its issuer.
     let (own, github) = (setup.provider.issuer.as_str(), "https://token.actions.githubusercontent.com");

@@ -1,4 +1,4 @@
-//! An identity provider whose answers a test can falsify.
+//! A mock identity provider whose responses a test can falsify.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -18,10 +18,10 @@ pub(super) struct Provider {
     pub(super) script: Mutex<Script>,
 }
 
-/// Hangs up while the provider is down. The port stays taken, so that no other test gets its requests.
-struct Door(TcpListener, Arc<Provider>);
+/// Drops connections while the provider is down. The port stays bound, so that no other test receives its requests.
+struct OutageListener(TcpListener, Arc<Provider>);
 
-impl axum::serve::Listener for Door {
+impl axum::serve::Listener for OutageListener {
     type Io = TcpStream;
     type Addr = SocketAddr;
 
@@ -41,7 +41,7 @@ impl axum::serve::Listener for Door {
 
 #[derive(Default)]
 pub(super) struct Script {
-    /// Replace the claims of a valid token.
+    /// Overrides for the claims of a valid token.
     pub(super) claims: Value,
     /// Signs instead of the published key.
     pub(super) forger: Option<KeyPair>,
@@ -65,8 +65,8 @@ impl Provider {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let issuer = format!("http://{}", listener.local_addr().unwrap());
         let provider = Arc::new(Self { issuer, key: key(), script: Mutex::default() });
-        let router = Router::new().fallback(answer).with_state(provider.clone());
-        tokio::spawn(axum::serve(Door(listener, provider.clone()), router).into_future());
+        let router = Router::new().fallback(handle).with_state(provider.clone());
+        tokio::spawn(axum::serve(OutageListener(listener, provider.clone()), router).into_future());
         provider
     }
 
@@ -86,7 +86,7 @@ impl Provider {
     }
 }
 
-async fn answer(State(provider): State<Arc<Provider>>, uri: Uri, form: String) -> (StatusCode, Json<Value>) {
+async fn handle(State(provider): State<Arc<Provider>>, uri: Uri, form: String) -> (StatusCode, Json<Value>) {
     let (issuer, mut script) = (&provider.issuer, provider.script.lock().unwrap());
     let is_spent = form.contains("refresh_token=") && !form.ends_with(&format!("=r{}", script.refreshes));
     let body = match (uri.path(), script.error.or(is_spent.then_some("invalid_grant"))) {

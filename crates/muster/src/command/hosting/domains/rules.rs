@@ -8,11 +8,11 @@ use model::service::domain::{self, Domain};
 
 use crate::cli::Global;
 use crate::cli::ingress::{RuleFlags, RulesVerb};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::files;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(super) async fn run(verb: RulesVerb, global: &Global) -> Result<(), Failure> {
     match verb {
@@ -46,7 +46,10 @@ pub(super) async fn run(verb: RulesVerb, global: &Global) -> Result<(), Failure>
                 Failure::new(Kind::NotFound, format!("{at} has no rules; see `muster domains rules list`"))
             };
             let old = find(&client, &at).await?.ok_or_else(missing)?;
-            if agree(consent, &safe(&format!("Remove the rules of {at}: {}.", describe(&old).join("; "))))? {
+            if confirm_changes(
+                consent,
+                &sanitize(&format!("Remove the rules of {at}: {}.", describe(&old).join("; "))),
+            )? {
                 client.remove_domain_rules(&at.name, &at.path).await?;
                 output::line(&format!("rules of {at} removed"))?;
             }
@@ -60,7 +63,7 @@ async fn find(client: &Client, at: &Domain) -> Result<Option<DomainRules>, Failu
 }
 
 /// The rules on a name, as a table after a blank line. Nothing if there are none, or the server is too old for them.
-pub(super) async fn of_name(client: &Client, name: &str) -> String {
+pub(super) async fn table_for_name(client: &Client, name: &str) -> String {
     let mut all = client.domain_rules().await.unwrap_or_default().items;
     all.retain(|it| model::hosting::ingress::name_covers(&it.name, name));
     if all.is_empty() { String::new() } else { format!("\n\n{}", table(&all)) }
@@ -73,9 +76,10 @@ pub(super) async fn change(
     at: &Domain,
 ) -> Result<Option<DomainRulesChange>, Failure> {
     let mut change = DomainRulesChange::default();
-    // Removal takes a word, so that an unset variable in a script cannot open a domain.
+    // Removal requires an explicit keyword, so that an unset variable in a script cannot open up a domain.
     let or_empty = |text: String| if text == "none" { String::new() } else { text };
-    (change.inherit, change.redirect) = (flags.inherit, flags.redirect.map(or_empty));
+    change.inherit = flags.inherit;
+    change.redirect = flags.redirect.map(or_empty);
     change.allow = flags.allow.map(|all| if all == ["any"] { Vec::new() } else { all });
     change.forward_auth = flags.forward_auth.map(|address| ForwardAuth {
         address: or_empty(address),
@@ -128,7 +132,7 @@ fn with_passwords(names: Vec<String>) -> Result<Vec<BasicAuthUser>, Failure> {
 /// One secret for each description: from a prompt, or else from a line of standard input.
 pub(in crate::command::hosting) fn secrets(wanted: Vec<String>) -> Result<Vec<String>, Failure> {
     if wanted.is_empty() || io::stdin().is_terminal() {
-        let ask = |what| rpassword::prompt_password(format!("Enter the {what}: "));
+        let ask = |description| rpassword::prompt_password(format!("Enter the {description}: "));
         return wanted
             .iter()
             .map(ask)
@@ -137,17 +141,19 @@ pub(in crate::command::hosting) fn secrets(wanted: Vec<String>) -> Result<Vec<St
     }
     let text = files::secret_text(io::stdin().lock(), "standard input")?;
     let mut lines = text.lines();
-    let line = |what| {
+    let line = |description| {
         lines
             .next()
             .map(str::to_owned)
-            .ok_or_else(|| Failure::usage(format!("standard input has no line with the {what}")))
+            .ok_or_else(|| Failure::usage(format!("standard input has no line with the {description}")))
     };
     wanted.iter().map(line).collect()
 }
 
 fn describe(rules: &DomainRules) -> Vec<String> {
-    let list = |what, items: &[String]| (!items.is_empty()).then(|| format!("{what} {}", items.join(", ")));
+    let list = |description, items: &[String]| {
+        (!items.is_empty()).then(|| format!("{description} {}", items.join(", ")))
+    };
     let kinds = [
         (!rules.inherit).then(|| "inherits no rules".to_owned()),
         list("allow", &rules.allow),
@@ -165,13 +171,15 @@ fn describe(rules: &DomainRules) -> Vec<String> {
 fn table(all: &[DomainRules]) -> String {
     let rows: Vec<_> = all
         .iter()
-        .flat_map(|rules| describe(rules).into_iter().map(move |it| vec![safe(&rules.id()), safe(&it)]))
+        .flat_map(|rules| {
+            describe(rules).into_iter().map(move |it| vec![sanitize(&rules.id()), sanitize(&it)])
+        })
         .collect();
     if rows.is_empty() {
         return "No access rules.".to_owned();
     }
     let warnings = all
         .iter()
-        .flat_map(|rules| rules.warnings.iter().map(move |it| safe(&format!("{}: {it}", rules.id()))));
+        .flat_map(|rules| rules.warnings.iter().map(move |it| sanitize(&format!("{}: {it}", rules.id()))));
     std::iter::once(output::table(&["domain", "rule"], rows)).chain(warnings).collect::<Vec<_>>().join("\n\n")
 }

@@ -8,14 +8,14 @@ use api::Client;
 use api::upgrades::{AgentBinary, HostUpgrade, NewHostUpgrade, UpgradedHost};
 use sha2::{Digest, Sha256};
 
-use super::{counted, or_dash};
+use super::{or_dash, pluralize};
 use crate::cli::{Format, Global, HostUpgradesVerb, HostsUpgrade};
-use crate::command::consent::agree_as;
-use crate::command::progress::Shown;
+use crate::command::consent::confirm_changes_as;
+use crate::command::progress::ProgressDisplay;
 use crate::command::rollout::duration;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(super) async fn upgrade(args: HostsUpgrade, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
@@ -24,12 +24,14 @@ pub(super) async fn upgrade(args: HostsUpgrade, global: &Global) -> Result<(), F
         args.binary.iter().map(|path| binary(path, args.arch.as_deref())).collect::<Result<_, _>>()?;
     new.timeout_seconds =
         Some(duration("connect-timeout", &args.connect_timeout)?.as_secs().try_into().unwrap_or(u32::MAX));
-    (new.hosts, new.batch_size, new.dry_run) = (args.hosts, Some(args.batch_size), true);
+    new.hosts = args.hosts;
+    new.batch_size = Some(args.batch_size);
+    new.dry_run = true;
     let plan = client.upgrade_hosts(&new).await?;
     let pending = plan.hosts.iter().filter(|it| it.state == "pending").count();
-    let question = format!("{}\nUpgrade the agent on {}.", table(&plan), counted(pending, "host", "hosts"));
+    let question = format!("{}\nUpgrade the agent on {}.", table(&plan), pluralize(pending, "host", "hosts"));
     let format = args.output.format;
-    if !agree_as(args.consent, format, &plan, &question)? {
+    if !confirm_changes_as(args.consent, format, &plan, &question)? {
         return Ok(());
     }
     for (path, binary) in args.binary.iter().zip(&new.binaries) {
@@ -44,9 +46,9 @@ pub(super) async fn upgrade(args: HostsUpgrade, global: &Global) -> Result<(), F
     if args.no_wait {
         return print(format, &started);
     }
-    let ended = follow(&client, started).await?;
-    print(format, &ended)?;
-    verdict(&ended)
+    let finished = follow(&client, started).await?;
+    print(format, &finished)?;
+    check_outcome(&finished)
 }
 
 pub(super) async fn upgrades(verb: HostUpgradesVerb, global: &Global) -> Result<(), Failure> {
@@ -60,7 +62,13 @@ pub(super) async fn upgrades(verb: HostUpgradesVerb, global: &Global) -> Result<
                     .filter(|host| matches!(host.state.as_str(), "upgraded" | "unchanged"))
                     .count();
                 let hosts = format!("{done}/{}", it.hosts.len());
-                vec![it.id.to_string(), safe(&it.state), hosts, safe(&it.created_by), safe(&it.created_at)]
+                vec![
+                    it.id.to_string(),
+                    sanitize(&it.state),
+                    hosts,
+                    sanitize(&it.created_by),
+                    sanitize(&it.created_at),
+                ]
             };
             let table = || match list.items.is_empty() {
                 true => "No upgrades yet. Start one: muster hosts upgrade --binary FILE".to_owned(),
@@ -118,17 +126,17 @@ fn elf_machine(header: &[u8]) -> Option<&'static str> {
 
 async fn follow(client: &Client, mut upgrade: HostUpgrade) -> Result<HostUpgrade, Failure> {
     output::note(&format!("Upgrade {} has started. It continues if you interrupt this command.", upgrade.id));
-    let mut shown = Shown::new();
+    let mut shown = ProgressDisplay::new();
     while upgrade.state == "running" {
         let wave = upgrade.hosts.iter().filter_map(|it| it.wave).max();
         let line = |it: &UpgradedHost| {
-            format!("wave {}: {} {}", it.wave.unwrap_or(0), safe(&it.name), safe(&it.state))
+            format!("wave {}: {} {}", it.wave.unwrap_or(0), sanitize(&it.name), sanitize(&it.state))
         };
         let current = upgrade.hosts.iter().filter(|it| it.wave.is_some() && it.wave == wave);
         shown.show_all(&current.take(20).map(line).collect::<Vec<_>>());
         tokio::time::sleep(Duration::from_millis(500)).await;
         match client.host_upgrade(upgrade.id).await {
-            Err(error) if error.is_outage() => shown.away(&error.to_string()),
+            Err(error) if error.is_outage() => shown.show_outage(&error.to_string()),
             result => upgrade = result?,
         }
     }
@@ -136,7 +144,7 @@ async fn follow(client: &Client, mut upgrade: HostUpgrade) -> Result<HostUpgrade
 }
 
 fn print(format: Format, upgrade: &HostUpgrade) -> Result<(), Failure> {
-    let text = || format!("{}\nUpgrade {}: {}", table(upgrade), upgrade.id, safe(&upgrade.state));
+    let text = || format!("{}\nUpgrade {}: {}", table(upgrade), upgrade.id, sanitize(&upgrade.state));
     output::value(format, upgrade, text, || vec![upgrade.id.to_string()])
 }
 
@@ -156,19 +164,20 @@ fn table(upgrade: &HostUpgrade) -> String {
     output::table(&["host", "wave", "state", "from", "to", "reason"], upgrade.hosts.iter().map(row))
 }
 
-fn verdict(upgrade: &HostUpgrade) -> Result<(), Failure> {
+fn check_outcome(upgrade: &HostUpgrade) -> Result<(), Failure> {
     if let Some(host) = upgrade.hosts.iter().find(|it| matches!(it.state.as_str(), "failed" | "rolled_back"))
     {
-        let what = if host.state == "failed" { "was not upgraded" } else { "rolled back" };
+        let outcome = if host.state == "failed" { "was not upgraded" } else { "rolled back" };
         return Err(Failure::new(
             Kind::Failed,
-            format!("{} {what}: {}", safe(&host.name), or_dash(host.reason.as_deref())),
+            format!("{} {outcome}: {}", sanitize(&host.name), or_dash(host.reason.as_deref())),
         ));
     }
     match upgrade.hosts.iter().filter(|it| it.state == "skipped").count() {
         0 => Ok(()),
-        skipped => {
-            Err(Failure::new(Kind::Partly, format!("{} skipped", counted(skipped, "host was", "hosts were"))))
-        }
+        skipped => Err(Failure::new(
+            Kind::Partial,
+            format!("{} skipped", pluralize(skipped, "host was", "hosts were")),
+        )),
     }
 }

@@ -1,5 +1,5 @@
-//! Following lines: a stream for each service, opened again when it breaks and when replicas come or go. What comes twice
-//! through that is printed once.
+//! Follows logs with one stream per service, which is reopened when it breaks or the replicas change. Lines that a
+//! reopened stream replays are printed once.
 
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
@@ -15,55 +15,59 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::line::Printer;
-use super::{Wanted, nothing};
-use crate::command::audit::moment;
+use super::{LogTarget, no_services};
+use crate::command::audit::parse_time;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Before it is looked again which streams there should be, after one ended.
-const PAUSE: Duration = Duration::from_secs(2);
-/// The same after something changed: what changes, changes several times.
-const MOMENT: Duration = Duration::from_millis(300);
-/// The most lines that a stream repeats when it is opened again.
-const REPEATED: u32 = 500;
-/// So many lines are remembered: more than the services of a project repeat.
-const REMEMBERED: usize = 50_000;
+/// Delay before refreshing the streams after one ends.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Delay before refreshing the streams after a change, because changes come in bursts.
+const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(300);
+/// Maximum number of lines that a reopened stream replays.
+const MAX_REPLAYED_LINES: u32 = 500;
+/// Number of lines kept for deduplication; more than a project's services replay.
+const DEDUP_CAPACITY: usize = 50_000;
 
-/// What a stream tells.
+/// An event from a log stream.
 enum Event {
-    /// A line, and how many like it came just before.
+    /// A line, and the number of identical lines directly before it.
     Line(LogLine, u32),
-    /// Something about the stream.
+    /// A status message about the stream.
     Note(String),
-    /// It is over.
+    /// The stream of this service ended.
     Ended(String),
 }
 
-/// Prints lines until somebody ends the command.
+/// Prints lines until the command is interrupted.
 pub(super) async fn follow(
     client: &Client,
-    wanted: Wanted<'_>,
+    target: LogTarget<'_>,
     tail: u32,
     printer: &mut Printer,
 ) -> Result<(), Failure> {
-    let begun = moment("since", "0s", SystemTime::now())?;
-    // Without lines from before only those are wanted that are printed from now on.
-    let since = if tail == 0 { Some(begun.clone()) } else { wanted.query.since.clone() };
-    let first = LogQuery { since: since.clone(), ..wanted.query.clone() };
-    let later = LogQuery { limit: Some(REPEATED), since: since.or(Some(begun)), ..wanted.query.clone() };
-    let services = wanted.services(client).await?;
+    let started_at = parse_time("since", "0s", SystemTime::now())?;
+    // With `--tail 0`, show only lines logged from here on.
+    let since = if tail == 0 { Some(started_at.clone()) } else { target.query.since.clone() };
+    let first = LogQuery { since: since.clone(), ..target.query.clone() };
+    let later = LogQuery {
+        limit: Some(MAX_REPLAYED_LINES),
+        since: since.or(Some(started_at)),
+        ..target.query.clone()
+    };
+    let services = target.services(client).await?;
     if services.is_empty() {
-        return Err(nothing(&wanted));
+        return Err(no_services(&target));
     }
     let (sender, mut events) = mpsc::channel(64);
-    let mut streams = Streams::new(client.clone(), wanted.project.to_owned(), sender);
-    streams.adjust(&services, &first);
+    let mut streams = Streams::new(client.clone(), target.project.to_owned(), sender);
+    streams.reconcile(&services, &first);
     let changed = Arc::new(Notify::new());
-    let listener = Abort(tokio::spawn(listen(client.clone(), changed.clone())));
-    let mut seen = Seen::default();
+    let listener = AbortOnDrop(tokio::spawn(listen(client.clone(), changed.clone())));
+    let mut printed = Deduplicator::default();
     let mut due = None;
     loop {
-        let look = async {
+        let refresh = async {
             match due {
                 Some(due) => tokio::time::sleep_until(due).await,
                 None => std::future::pending().await,
@@ -71,21 +75,21 @@ pub(super) async fn follow(
         };
         tokio::select! {
             Some(event) = events.recv() => match event {
-                Event::Line(line, number) => if seen.is_new(&line, number) { printer.line(&line)? },
-                Event::Note(text) => seen.note(&text),
+                Event::Line(line, number) => if printed.is_new(&line, number) { printer.line(&line)? },
+                Event::Note(text) => printed.note(&text),
                 Event::Ended(service) => {
                     streams.open.remove(&service);
-                    due.get_or_insert_with(|| Instant::now() + PAUSE);
+                    due.get_or_insert_with(|| Instant::now() + RETRY_DELAY);
                 }
             },
-            () = changed.notified() => due = Some(due.unwrap_or_else(|| Instant::now() + MOMENT)),
-            () = look => {
+            () = changed.notified() => due = Some(due.unwrap_or_else(|| Instant::now() + DEBOUNCE_INTERVAL)),
+            () = refresh => {
                 due = None;
-                match wanted.services(client).await {
-                    Ok(services) => streams.adjust(&services, &later),
-                    Err(error) if is_passing(&error) => {
-                        seen.note(&error.to_string());
-                        due = Some(Instant::now() + PAUSE);
+                match target.services(client).await {
+                    Ok(services) => streams.reconcile(&services, &later),
+                    Err(error) if is_transient(&error) => {
+                        printed.note(&error.to_string());
+                        due = Some(Instant::now() + RETRY_DELAY);
                     }
                     Err(error) => break drop_all(streams, listener, error),
                 }
@@ -94,47 +98,47 @@ pub(super) async fn follow(
     }
 }
 
-fn drop_all(streams: Streams, listener: Abort, error: ClientError) -> Result<(), Failure> {
+fn drop_all(streams: Streams, listener: AbortOnDrop, error: ClientError) -> Result<(), Failure> {
     drop((streams, listener));
     Err(error.into())
 }
 
-/// A server that is being restarted comes back.
-fn is_passing(error: &ClientError) -> bool {
+/// Whether a retry may succeed, for example after a server restart.
+fn is_transient(error: &ClientError) -> bool {
     matches!(error, ClientError::Unreachable { .. }) || error.status().is_some_and(|status| status >= 500)
 }
 
-/// Says that something changed, and also whenever that might have been missed.
+/// Notifies on every change, and after each reconnect in case one was missed.
 async fn listen(client: Client, changed: Arc<Notify>) {
     loop {
-        if let Ok(mut hints) = client.events().await {
+        if let Ok(mut notifications) = client.events().await {
             changed.notify_one();
-            while hints.changed().await {
+            while notifications.changed().await {
                 changed.notify_one();
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// A task that ends with what it is for.
-struct Abort(JoinHandle<()>);
+/// Aborts the task on drop.
+struct AbortOnDrop(JoinHandle<()>);
 
-impl Drop for Abort {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
 /// The replicas that a stream was opened for, with whether their hosts were connected.
-type Heard = BTreeSet<(String, bool)>;
+type ReplicaSet = BTreeSet<(String, bool)>;
 
 /// The streams of a project, by service.
 struct Streams {
     client: Client,
     project: String,
     sender: mpsc::Sender<Event>,
-    open: BTreeMap<String, (Heard, Abort)>,
+    open: BTreeMap<String, (ReplicaSet, AbortOnDrop)>,
 }
 
 impl Streams {
@@ -142,16 +146,17 @@ impl Streams {
         Self { client, project, sender, open: BTreeMap::new() }
     }
 
-    /// Opens, closes and opens again what is needed for the services as they are.
-    fn adjust(&mut self, services: &[Service], query: &LogQuery) {
+    /// Opens, closes and reopens streams to match `services`.
+    fn reconcile(&mut self, services: &[Service], query: &LogQuery) {
         self.open.retain(|name, _| services.iter().any(|service| service.name == *name));
         for service in services {
-            let heard: Heard = service.replicas.iter().map(|it| (it.id.clone(), it.host_online)).collect();
-            let is_as_before = self.open.get(&service.name).is_some_and(|(before, _)| *before == heard);
-            if is_as_before || heard.is_empty() {
+            let replicas: ReplicaSet =
+                service.replicas.iter().map(|it| (it.id.clone(), it.host_online)).collect();
+            let is_unchanged = self.open.get(&service.name).is_some_and(|(before, _)| *before == replicas);
+            if is_unchanged || replicas.is_empty() {
                 continue;
             }
-            // The old one ends first: its last lines are repeated.
+            // Close the old stream first; the new one replays its last lines.
             self.open.remove(&service.name);
             let stream = stream(
                 self.client.clone(),
@@ -160,7 +165,7 @@ impl Streams {
                 query.clone(),
                 self.sender.clone(),
             );
-            self.open.insert(service.name.clone(), (heard, Abort(tokio::spawn(stream))));
+            self.open.insert(service.name.clone(), (replicas, AbortOnDrop(tokio::spawn(stream))));
         }
     }
 }
@@ -192,21 +197,21 @@ async fn stream(
                 }
             }
         }
-        // Whether anything comes of another attempt, the list of services says.
+        // The next refresh of the services decides whether to retry.
         Err(error) => drop(sender.send(Event::Note(error.to_string())).await),
     }
     drop(sender.send(Event::Ended(service)).await);
 }
 
-/// What was printed.
+/// Lines and notes already printed, for deduplication.
 #[derive(Default)]
-struct Seen {
+struct Deduplicator {
     lines: HashSet<u64>,
     order: VecDeque<u64>,
     notes: HashSet<String>,
 }
 
-impl Seen {
+impl Deduplicator {
     fn is_new(&mut self, line: &LogLine, number: u32) -> bool {
         let mut hasher = DefaultHasher::new();
         (&line.at, &line.host, &line.replica, &line.text, number).hash(&mut hasher);
@@ -216,7 +221,7 @@ impl Seen {
         }
         self.notes.clear();
         self.order.push_back(hash);
-        if self.order.len() > REMEMBERED
+        if self.order.len() > DEDUP_CAPACITY
             && let Some(oldest) = self.order.pop_front()
         {
             self.lines.remove(&oldest);
@@ -224,10 +229,10 @@ impl Seen {
         true
     }
 
-    /// Tells a note once until lines come again.
+    /// Prints a note at most once until the next new line.
     fn note(&mut self, text: &str) {
         if self.notes.insert(text.to_owned()) {
-            output::note(&format!("muster: {}", safe(text)));
+            output::note(&format!("muster: {}", sanitize(text)));
         }
     }
 }
@@ -247,25 +252,28 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_repeated_by_a_new_stream_is_printed_once_and_equal_ones_are_all() {
-        let mut seen = Seen::default();
-        assert!(seen.is_new(&line("1", "a"), 0));
-        assert!(seen.is_new(&line("1", "a"), 1), "the same text at the same moment, but a line of its own");
-        assert!(seen.is_new(&line("2", "a"), 0));
+    fn replayed_lines_are_deduplicated_but_identical_lines_are_kept() {
+        let mut printed = Deduplicator::default();
+        assert!(printed.is_new(&line("1", "a"), 0));
         assert!(
-            !seen.is_new(&line("1", "a"), 0)
-                && !seen.is_new(&line("1", "a"), 1)
-                && !seen.is_new(&line("2", "a"), 0)
+            printed.is_new(&line("1", "a"), 1),
+            "the same text at the same moment, but a line of its own"
+        );
+        assert!(printed.is_new(&line("2", "a"), 0));
+        assert!(
+            !printed.is_new(&line("1", "a"), 0)
+                && !printed.is_new(&line("1", "a"), 1)
+                && !printed.is_new(&line("2", "a"), 0)
         );
     }
 
     #[test]
-    fn what_is_remembered_of_lines_is_bounded() {
-        let mut seen = Seen::default();
-        for number in 0..=REMEMBERED {
-            assert!(seen.is_new(&line(&number.to_string(), "a"), 0));
+    fn deduplication_memory_is_bounded() {
+        let mut printed = Deduplicator::default();
+        for number in 0..=DEDUP_CAPACITY {
+            assert!(printed.is_new(&line(&number.to_string(), "a"), 0));
         }
-        assert_eq!((seen.lines.len(), seen.order.len()), (REMEMBERED, REMEMBERED));
-        assert!(seen.is_new(&line("0", "a"), 0), "the oldest is forgotten");
+        assert_eq!((printed.lines.len(), printed.order.len()), (DEDUP_CAPACITY, DEDUP_CAPACITY));
+        assert!(printed.is_new(&line("0", "a"), 0), "the oldest is forgotten");
     }
 }

@@ -1,4 +1,4 @@
-//! How lines of logs are printed.
+//! Log line formatting.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
@@ -7,12 +7,12 @@ use api::services::{LogLine, Logs};
 
 use crate::cli::Format;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
-/// Colours of replicas: cyan, yellow, green, magenta, blue, and the bright ones of these.
+/// ANSI colours for replicas: cyan, yellow, green, magenta, blue, and their bright variants.
 const COLOURS: [u8; 10] = [36, 33, 32, 35, 34, 96, 93, 92, 95, 94];
 
-/// Prints lines as the flags say.
+/// Prints log lines in the selected format.
 pub(super) struct Printer {
     format: Format,
     timestamps: bool,
@@ -28,8 +28,8 @@ impl Printer {
         Self { format, timestamps, is_coloured, width: 0, colours: BTreeMap::new() }
     }
 
-    /// Lines that are all there.
-    pub(super) fn whole(&mut self, logs: &Logs) -> Result<(), Failure> {
+    /// Prints a complete result.
+    pub(super) fn print_all(&mut self, logs: &Logs) -> Result<(), Failure> {
         match self.format {
             Format::Json | Format::Yaml => output::value(self.format, logs, String::new, Vec::new),
             Format::Table | Format::Name => {
@@ -39,13 +39,13 @@ impl Printer {
         }
     }
 
-    /// One line of those that come: for programs an object of its own in one line of text.
+    /// Prints one streamed line. JSON and YAML output use one JSON object per line.
     pub(super) fn line(&mut self, line: &LogLine) -> Result<(), Failure> {
         match self.format {
             Format::Json | Format::Yaml => {
                 output::line(&serde_json::to_string(line).map_err(|error| Failure::of(&error))?)
             }
-            Format::Name => output::line(&safe(&line.text)),
+            Format::Name => output::line(&sanitize(&line.text)),
             Format::Table => {
                 let text = self.text(line);
                 output::line(&text)
@@ -54,18 +54,18 @@ impl Printer {
     }
 
     fn text(&mut self, line: &LogLine) -> String {
-        let replica = safe(&line.replica);
+        let replica = sanitize(&line.replica);
         self.width = self.width.max(replica.chars().count());
         let at = if self.timestamps { format!("{} ", line.at) } else { String::new() };
         let head = format!("{at}{replica:<width$} |", width = self.width);
-        let text = safe(&line.text);
+        let text = sanitize(&line.text);
         match self.is_coloured {
             true => format!("\u{1b}[{}m{head}\u{1b}[0m {text}", self.colour(&line.replica)),
             false => format!("{head} {text}"),
         }
     }
 
-    /// Each replica keeps the colour that it got first.
+    /// A replica keeps the first colour that it is assigned.
     fn colour(&mut self, replica: &str) -> u8 {
         let next = COLOURS[self.colours.len() % COLOURS.len()];
         *self.colours.entry(replica.to_owned()).or_insert(next)

@@ -12,10 +12,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::cli::{Global, ProjectsExport, ProjectsRedeploy, ProjectsVariables, VariableArgs};
-use crate::command::hosting::deploy::carry_out;
+use crate::command::hosting::deploy::plan_and_deploy;
 use crate::context::client;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(super) async fn export(args: &ProjectsExport, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
@@ -24,23 +24,23 @@ pub(super) async fn export(args: &ProjectsExport, global: &Global) -> Result<(),
         output::warning("an older version deployed this project and kept only its Compose files");
     }
     if !source.omitted.is_empty() {
-        output::note(&safe(&format!("Not exported: {}", source.omitted.join(", "))));
+        output::note(&sanitize(&format!("Not exported: {}", source.omitted.join(", "))));
     }
     let Some(directory) = &args.directory else {
         let text = || {
             let texts: Vec<_> = source.files.iter().map(|it| it.text.trim_end()).collect();
-            let shown = |line: &str| line.split('\t').map(safe).collect::<Vec<_>>().join("\t");
+            let shown = |line: &str| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t");
             texts.join("\n---\n").lines().map(shown).collect::<Vec<_>>().join("\n")
         };
         let names = || source.files.iter().map(|it| it.name.clone()).collect();
         return output::value(args.output.format, &source, text, names);
     };
     let failed = |error: io::Error| {
-        Failure::new(Kind::Failed, safe(&format!("cannot write to {}: {error}", directory.display())))
+        Failure::new(Kind::Failed, sanitize(&format!("cannot write to {}: {error}", directory.display())))
     };
     fs::create_dir_all(directory).map_err(failed)?;
     if fs::read_dir(directory).map_err(failed)?.next().is_some() {
-        let text = safe(&format!("{} is not empty, so nothing was written", directory.display()));
+        let text = sanitize(&format!("{} is not empty, so nothing was written", directory.display()));
         return Err(Failure::new(Kind::Conflict, text));
     }
     let (files, command) = layout(&source);
@@ -50,8 +50,8 @@ pub(super) async fn export(args: &ProjectsExport, global: &Global) -> Result<(),
         let file = fs::File::options().write(true).create_new(true).mode(0o600).open(path);
         file.and_then(|mut it| it.write_all(content)).map_err(failed)?;
     }
-    let count = output::counted(files.len(), "file", "files");
-    output::line(&safe(&format!(
+    let count = output::pluralize(files.len(), "file", "files");
+    output::line(&sanitize(&format!(
         "Wrote {count} to {}. Deploy from there with: {command}",
         directory.display()
     )))
@@ -67,7 +67,7 @@ fn layout(source: &ProjectSource) -> (BTreeMap<PathBuf, Vec<u8>>, String) {
         if parts().all(|it| matches!(it, Component::Normal(_))) && !path.starts_with('~') {
             files.insert(parts().collect(), content);
         } else {
-            output::warning(&safe(&format!(
+            output::warning(&sanitize(&format!(
                 "{path} is outside the project directory; see --output json for it"
             )));
         }
@@ -108,20 +108,21 @@ fn changes(args: &VariableArgs) -> Result<BTreeMap<String, Option<String>>, Fail
         let (name, value) = match text.split_once('=') {
             Some((name, value)) => (name, value.to_owned()),
             None => {
-                let unset =
-                    || Failure::usage(safe(&format!("--set {text}: not in the environment; use NAME=VALUE")));
+                let unset = || {
+                    Failure::usage(sanitize(&format!("--set {text}: not in the environment; use NAME=VALUE")))
+                };
                 (text.as_str(), std::env::var(text).map_err(|_| unset())?)
             }
         };
         if all.insert(name.to_owned(), Some(value)).is_some() {
-            return Err(Failure::usage(safe(&format!("the variable {name} is given twice"))));
+            return Err(Failure::usage(sanitize(&format!("the variable {name} is given twice"))));
         }
     }
     Ok(all)
 }
 
 pub(super) async fn variables(args: &ProjectsVariables, global: &Global) -> Result<(), Failure> {
-    let (mut change, project) = (ChangeVariables::default(), safe(&args.project));
+    let (mut change, project) = (ChangeVariables::default(), sanitize(&args.project));
     change.variables = changes(&args.changes)?;
     let client = client(&args.connection, global)?;
     if !change.variables.is_empty() {
@@ -137,8 +138,8 @@ pub(super) async fn variables(args: &ProjectsVariables, global: &Global) -> Resu
             );
         }
         let rows = list.items.iter().map(|it| {
-            let value = it.value.as_deref().map_or_else(|| "(hidden)".to_owned(), safe);
-            vec![safe(&it.name), value, it.updated_at.clone(), safe(&it.updated_by)]
+            let value = it.value.as_deref().map_or_else(|| "(hidden)".to_owned(), sanitize);
+            vec![sanitize(&it.name), value, it.updated_at.clone(), sanitize(&it.updated_by)]
         });
         output::table(&["name", "value", "set", "by"], rows)
     };
@@ -147,10 +148,13 @@ pub(super) async fn variables(args: &ProjectsVariables, global: &Global) -> Resu
 
 pub(super) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<(), Failure> {
     let (mut request, mut redeploy) = (DeployRequest::default(), Redeploy::default());
-    (redeploy.variables, redeploy.deployment) = (changes(&args.changes)?, args.deployment);
-    (request.redeploy, request.message) =
-        (Some(redeploy), args.message.unwrap_or_else(|| "redeploy".to_owned()));
-    (request.force, request.allow_host_access) = (args.force, args.allow_host_access);
+    redeploy.variables = changes(&args.changes)?;
+    redeploy.deployment = args.deployment;
+    request.redeploy = Some(redeploy);
+    request.message = args.message.unwrap_or_else(|| "redeploy".to_owned());
+
+    request.force = args.force;
+    request.allow_host_access = args.allow_host_access;
     let (client, request) = (client(&args.connection, global)?, (request, BTreeMap::new()));
-    carry_out(&client, &args.project, request, args.consent, &args.attending, args.output.format).await
+    plan_and_deploy(&client, &args.project, request, args.consent, &args.attending, args.output.format).await
 }

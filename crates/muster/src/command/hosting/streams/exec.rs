@@ -12,7 +12,7 @@ use rustix::termios::{self, OptionalActions, Termios};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{CHUNK, failure, open};
+use super::{CHUNK_SIZE, failure, open};
 use crate::cli::Global;
 use crate::cli::streams::ExecArgs;
 use crate::command::runtime;
@@ -34,7 +34,7 @@ pub(crate) fn exec(args: ExecArgs, global: &Global) -> Result<(), Failure> {
         let _raw = if tty && !args.no_stdin { RawMode::enter() } else { None };
         let stdin = if args.no_stdin { mpsc::channel(1).1 } else { read_stdin() };
         let (signals, forwarded) = mpsc::unbounded_channel();
-        // Before the first output, which a script may answer with a signal.
+        // Install the handlers before the first output, which a script may respond to with a signal.
         let forwarding = forward_signals(resized, tty, signals).map_err(|error| Failure::of(&error))?;
         tokio::spawn(send_input(input, stdin, forwarded));
         tokio::select! {
@@ -48,8 +48,11 @@ pub(crate) fn exec(args: ExecArgs, global: &Global) -> Result<(), Failure> {
 fn request(args: &ExecArgs, tty: bool) -> Result<ExecRequest, Failure> {
     let mut request = ExecRequest::default();
     request.command.clone_from(&args.command);
-    (request.user, request.workdir) = (args.user.clone(), args.workdir.clone());
-    (request.replica, request.allow_host_access) = (args.target.replica, args.target.allow_host_access);
+    request.user = args.user.clone();
+    request.workdir = args.workdir.clone();
+    request.replica = args.target.replica;
+    request.allow_host_access = args.target.allow_host_access;
+
     request.tty = tty.then(terminal_size);
     for setting in &args.env {
         let (name, value) = match setting.split_once('=') {
@@ -126,7 +129,7 @@ impl Write for Blocking {
 fn read_stdin() -> mpsc::Receiver<Bytes> {
     let (sender, receiver) = mpsc::channel(4);
     thread::spawn(move || {
-        let (Ok(mut stdin), mut buffer) = (Blocking::of(io::stdin()), vec![0; CHUNK]) else { return };
+        let (Ok(mut stdin), mut buffer) = (Blocking::of(io::stdin()), vec![0; CHUNK_SIZE]) else { return };
         loop {
             match stdin.retry(|file| file.read(&mut buffer)) {
                 Ok(count @ 1..) if sender.blocking_send(Bytes::copy_from_slice(&buffer[..count])).is_ok() => {

@@ -11,13 +11,13 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{CHUNK, failure, open};
+use super::{CHUNK_SIZE, failure, open};
 use crate::cli::Global;
 use crate::cli::streams::{PortForwardArgs, Target};
 use crate::command::runtime;
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 use crate::server::stop_signal;
 
 pub(crate) fn port_forward(args: PortForwardArgs, global: &Global) -> Result<(), Failure> {
@@ -37,8 +37,8 @@ pub(crate) fn port_forward(args: PortForwardArgs, global: &Global) -> Result<(),
             let address = listener.local_addr().map_err(unusable)?;
             lines.push(format!(
                 "Forwarding {address} to port {remote} of {} on {}",
-                safe(&replica),
-                safe(&host)
+                sanitize(&replica),
+                sanitize(&host)
             ));
             tokio::spawn(accept(listener, remote, shared.clone()));
         }
@@ -51,15 +51,18 @@ pub(crate) fn port_forward(args: PortForwardArgs, global: &Global) -> Result<(),
 
 fn request(target: &Target, port: u16, dry_run: bool) -> StreamRequest {
     let mut request = TcpRequest::default();
-    (request.port, request.dry_run) = (port, dry_run);
-    (request.replica, request.allow_host_access) = (target.replica, target.allow_host_access);
+    request.port = port;
+    request.dry_run = dry_run;
+    request.replica = target.replica;
+    request.allow_host_access = target.allow_host_access;
+
     StreamRequest::Tcp(request)
 }
 
 async fn accept(listener: TcpListener, port: u16, shared: Arc<(Client, Target)>) {
     loop {
         let Ok((mut socket, peer)) = listener.accept().await else {
-            // Out of file descriptors, or the peer is gone already.
+            // Out of file descriptors, or the peer has already disconnected.
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
@@ -72,7 +75,7 @@ async fn accept(listener: TcpListener, port: u16, shared: Arc<(Client, Target)>)
             };
             if let Err(error) = forwarded.await {
                 let _ = socket.set_zero_linger();
-                output::warning(&format!("connection from {peer}: {}", safe(&error.to_string())));
+                output::warning(&format!("connection from {peer}: {}", sanitize(&error.to_string())));
             }
         });
     }
@@ -85,7 +88,7 @@ async fn forward(socket: &mut TcpStream, stream: OpenStream) -> Result<(), Failu
     let sent_eof = AtomicBool::new(false);
     let upload = async {
         loop {
-            let mut buffer = BytesMut::with_capacity(CHUNK);
+            let mut buffer = BytesMut::with_capacity(CHUNK_SIZE);
             if reader.read_buf(&mut buffer).await? == 0 {
                 sent_eof.store(true, Ordering::Relaxed);
                 input.request(&StreamRequest::Eof).await;
@@ -107,7 +110,7 @@ async fn forward(socket: &mut TcpStream, stream: OpenStream) -> Result<(), Failu
                     writer.shutdown().await
                 }
                 Ok(_) => Ok(()),
-                // The server closes the WebSocket when it has taken all input.
+                // The server closes the WebSocket once it has received all input.
                 Err(_) if received_eof && sent_eof.load(Ordering::Relaxed) => return Ok(()),
                 Err(error) => return Err(failure(error)),
             };
@@ -116,7 +119,7 @@ async fn forward(socket: &mut TcpStream, stream: OpenStream) -> Result<(), Failu
             }
         }
     };
-    // That the local peer aborts is its own affair.
+    // An abort by the local peer is not an error.
     tokio::select! {
         _ = upload => Ok(()),
         result = download => result,

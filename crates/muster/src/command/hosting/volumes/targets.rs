@@ -5,11 +5,11 @@ use api::volumes::{BackupTarget, SetBackupTarget};
 
 use crate::cli::Global;
 use crate::cli::volumes::{TargetsSet, TargetsVerb};
-use crate::command::consent::agree;
+use crate::command::consent::confirm_changes;
 use crate::command::hosting::{or_dash, read_secret};
 use crate::context::client;
 use crate::failure::Failure;
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failure> {
     match verb {
@@ -17,8 +17,8 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
             let list = client(&connection, global)?.backup_targets().await?;
             let row = |it: &BackupTarget| {
                 vec![
-                    safe(&it.name),
-                    safe(&it.location),
+                    sanitize(&it.name),
+                    sanitize(&it.location),
                     or_dash(it.endpoint.as_deref()),
                     or_dash(it.access_key_id.as_deref()),
                 ]
@@ -33,9 +33,12 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
         TargetsVerb::Scan { name, output, connection } => {
             let list = client(&connection, global)?.scan_backup_target(&name).await?;
             let summary = || match list.items.len() {
-                0 => format!("backup-target/{} matches the list of backups", safe(&name)),
+                0 => format!("backup-target/{} matches the list of backups", sanitize(&name)),
                 count => {
-                    format!("backup-target/{}: {count} to verify; see muster volumes backups", safe(&name))
+                    format!(
+                        "backup-target/{}: {count} to verify; see muster volumes backups",
+                        sanitize(&name)
+                    )
                 }
             };
             output::value(output.format, &list, summary, || {
@@ -44,9 +47,9 @@ pub(super) async fn run(verb: TargetsVerb, global: &Global) -> Result<(), Failur
         }
         TargetsVerb::Rm { name, consent, connection } => {
             let client = client(&connection, global)?;
-            if agree(consent, &format!("Remove the backup target {}.", safe(&name)))? {
+            if confirm_changes(consent, &format!("Remove the backup target {}.", sanitize(&name)))? {
                 client.delete_backup_target(&name).await?;
-                output::line(&format!("backup-target/{} removed", safe(&name)))?;
+                output::line(&format!("backup-target/{} removed", sanitize(&name)))?;
             }
             Ok(())
         }
@@ -63,5 +66,9 @@ async fn set(client: &Client, args: TargetsSet) -> Result<(), Failure> {
     let set = SetBackupTarget { location, endpoint, region, access_key_id, secret_access_key, ca_pem };
     let target = client.set_backup_target(&name, &set).await?;
     output::note("Backups are encrypted. Keep the key away from this server: muster volumes export-key");
-    output::line(&format!("backup-target/{} set: {} is writable", safe(&name), safe(&target.location)))
+    output::line(&format!(
+        "backup-target/{} set: {} is writable",
+        sanitize(&name),
+        sanitize(&target.location)
+    ))
 }

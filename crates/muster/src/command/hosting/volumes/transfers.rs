@@ -1,4 +1,4 @@
-//! `muster volumes backup` and `muster volumes restore`, which follow their work to its end.
+//! `muster volumes backup` and `muster volumes restore`, which wait for completion.
 
 use std::time::{Duration, Instant};
 
@@ -8,38 +8,41 @@ use api::{Client, ClientError};
 use super::{split, time};
 use crate::cli::Format;
 use crate::cli::volumes::{VolumesRestore, Wait};
-use crate::command::consent::agree_as;
+use crate::command::consent::confirm_changes_as;
 use crate::command::hosting::bytes;
-use crate::command::progress::Shown;
+use crate::command::progress::ProgressDisplay;
 use crate::command::rollout::duration;
 use crate::failure::{Failure, Kind};
-use crate::output::{self, safe};
+use crate::output::{self, sanitize};
 
 /// When to stop waiting; `None` for not waiting at all.
 fn limit(wait: &Wait) -> Result<Option<Duration>, Failure> {
     duration("timeout", &wait.timeout).map(|limit| (!wait.no_wait).then_some(limit))
 }
 
-/// Polls until `progress` has nothing more to say. A server restart is waited out.
+/// Polls until `progress` returns `None`. Keeps polling across a server restart.
 async fn follow<T>(
     mut current: T,
     limit: Option<Duration>,
     fetch: impl AsyncFn() -> Result<T, ClientError>,
     progress: impl Fn(&T) -> Option<String>,
 ) -> Result<T, Failure> {
-    let (mut shown, began, mut reachable) = (Shown::new(), Instant::now(), true);
+    let (mut shown, started_at, mut reachable) = (ProgressDisplay::new(), Instant::now(), true);
     while let Some((text, limit)) = progress(&current).zip(limit) {
-        if began.elapsed() >= limit {
-            return Err(Failure::new(Kind::TimedOut, format!("timed out; it continues: {}", safe(&text))));
+        if started_at.elapsed() >= limit {
+            return Err(Failure::new(
+                Kind::TimedOut,
+                format!("timed out; it continues: {}", sanitize(&text)),
+            ));
         } else if reachable {
-            shown.show(&safe(&text));
+            shown.show(&sanitize(&text));
         }
         tokio::time::sleep(Duration::from_millis(300)).await;
         match fetch().await {
             Ok(fetched) => (current, reachable) = (fetched, true),
             Err(error) if error.is_outage() => {
                 reachable = false;
-                shown.away(&error.to_string());
+                shown.show_outage(&error.to_string());
             }
             Err(error) => return Err(error.into()),
         }
@@ -70,14 +73,14 @@ pub(super) async fn backup(
         _ => None,
     };
     let backup = follow(started, limit, async || client.backup(&id).await, progress).await?;
-    let summary = match (backup.state.as_str(), backup.error.as_deref().map(safe)) {
+    let summary = match (backup.state.as_str(), backup.error.as_deref().map(sanitize)) {
         ("succeeded", _) => format!(
             "backup/{id} succeeded: {} verified at {}",
             bytes(backup.size_bytes.unwrap_or(0)),
             backup.location
         ),
         ("uploading", Some(error)) => {
-            let failure = Failure::new(Kind::Partly, format!("backup {id} is not at its target: {error}"));
+            let failure = Failure::new(Kind::Partial, format!("backup {id} is not at its target: {error}"));
             return Err(failure.hint(
                 "The server keeps a copy, which can be restored, and retries. See: muster volumes backups",
             ));
@@ -90,14 +93,15 @@ pub(super) async fn backup(
             ));
         }
     };
-    output::value(format, &backup, || safe(&summary), || vec![id.clone()])
+    output::value(format, &backup, || sanitize(&summary), || vec![id.clone()])
 }
 
 /// A backup by its ID, or the latest one of `PROJECT/VOLUME`.
 async fn find(client: &Client, name: &str) -> Result<Backup, Failure> {
     let Some((project, volume)) = name.split_once('/') else { return Ok(client.backup(name).await?) };
     let backups = client.backups(Some(project), Some(volume)).await?.items;
-    // The server refuses one that it is still verifying, which beats restoring older data unnoticed.
+    // Include a backup that is still being verified: the server refuses it, which is better than silently restoring
+    // older data.
     let latest = backups.into_iter().find(|it| it.restorable || it.state == "verifying");
     latest.ok_or_else(|| {
         Failure::new(Kind::NotFound, format!("{name:?} has no backup to restore; see muster volumes backups"))
@@ -121,11 +125,11 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
     if !plan.services.is_empty() {
         lines.push(format!("Then restart {} on them. The old volumes are kept.", plan.services.join(", ")));
     }
-    if !agree_as(
+    if !confirm_changes_as(
         consent,
         output.format,
         &plan,
-        &lines.iter().map(|it| safe(it)).collect::<Vec<_>>().join("\n"),
+        &lines.iter().map(|it| sanitize(it)).collect::<Vec<_>>().join("\n"),
     )? {
         return Ok(());
     }
@@ -137,12 +141,12 @@ pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(),
     let restore = follow(started, limit, async || client.restore(&id).await, progress).await?;
     let summary = match (&restore.error, &restore.finished_at) {
         (Some(error), _) => {
-            return Err(Failure::new(Kind::Failed, format!("restore {id} failed: {}", safe(error))));
+            return Err(Failure::new(Kind::Failed, format!("restore {id} failed: {}", sanitize(error))));
         }
         (None, Some(_)) => {
             format!("restore/{id} succeeded: {} on {}", restore.volumes.join(", "), restore.host)
         }
         (None, None) => format!("restore/{id} started"),
     };
-    output::value(output.format, &restore, || safe(&summary), || vec![id.clone()])
+    output::value(output.format, &restore, || sanitize(&summary), || vec![id.clone()])
 }
