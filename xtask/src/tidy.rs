@@ -8,18 +8,18 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 
-mod budgets;
 mod conformance;
+mod dependencies;
+mod doc_references;
 mod finding;
 mod floors;
 mod headers;
 mod map;
 mod metadata;
-mod reach;
-mod signposts;
+mod restricted_paths;
+mod size_limits;
 mod tests_index;
 mod tree;
-mod walls;
 mod words;
 
 use finding::Finding;
@@ -39,17 +39,17 @@ pub(crate) fn run(root: &Path, depth: Depth) -> Result<ExitCode> {
     let tree = Tree::read(root)?;
     let graph = metadata::Graph::read(root)?;
     let tests = tests_index::TestIndex::build(&tree);
-    let sizes = budgets::measure(&tree);
+    let sizes = size_limits::measure(&tree);
 
     let mut findings = Vec::new();
     findings.extend(floors::check(&graph));
-    findings.extend(reach::check(&graph));
-    findings.extend(walls::check(&tree));
+    findings.extend(dependencies::check(&graph));
+    findings.extend(restricted_paths::check(&tree));
     findings.extend(headers::check(&tree));
     findings.extend(sizes.findings());
     findings.extend(words::check(&tree));
     findings.extend(map::check(&tree, &graph));
-    findings.extend(signposts::check(&tree));
+    findings.extend(doc_references::check(&tree));
     let (table, conformance_findings) = conformance::check(&tree, &tests);
     findings.extend(conformance_findings);
     if depth == Depth::Full && !crate::generate::is_up_to_date()? {

@@ -1,18 +1,18 @@
 //! Line and semantic diffs of two sets of files. Secrets are masked in both, but a changed secret still shows as a
 //! change.
 
-use crate::redact::{AliasedSecrets, redact_file};
 pub use model::states::ChangeKind as Change;
 use model::states::DiffLineKind;
 
 use super::files::{ConfigFile, ConfigFiles};
+use crate::redact::{AliasedSecrets, redact_file};
 
 mod lines;
-mod meaning;
+mod semantic;
 #[cfg(test)]
 mod tests;
 
-pub use meaning::MAX_CHANGES;
+pub use semantic::MAX_CHANGES;
 
 use super::collector::Area;
 
@@ -79,7 +79,7 @@ impl LineKind {
 /// Compares two sets of files.
 pub fn diff(from: &ConfigFiles, to: &ConfigFiles) -> Difference {
     let aliased = AliasedSecrets::of(from.iter().chain(to).map(|file| file.body.as_str()));
-    let mut changes = meaning::changes(from, to);
+    let mut changes = semantic::changes(from, to);
     changes.iter_mut().for_each(|change| aliased.mask(&mut change.detail));
     Difference { files: files(from.as_slice(), to.as_slice()), changes }
 }

@@ -66,7 +66,10 @@ impl Values {
                 "variables" if is_map => (&mut values.variables, false),
                 "secrets" if is_map => (&mut values.secrets, true),
                 _ => {
-                    return Err(problem(section.position.line, "expected the maps `variables` and `secrets`"));
+                    return Err(problem(
+                        section.position.line,
+                        "expected the maps `variables` and `secrets`",
+                    ));
                 }
             };
             for Entry { key, position: place, value } in section.value.entries() {

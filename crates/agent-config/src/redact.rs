@@ -11,12 +11,12 @@ use std::ops::Range;
 use crate::secret::leading_reference;
 
 mod aliases;
-mod anywhere;
 mod directives;
 mod flow;
 mod lines;
 mod message;
 pub mod names;
+mod patterns;
 #[cfg(test)]
 mod tests;
 mod xml;
@@ -77,7 +77,7 @@ fn marks(text: &str, is_message: bool) -> Marks<'_> {
         lines::scan(text, is_message, marks);
         aliases::scan(text, marks);
         xml::scan(text, marks);
-        anywhere::scan(text, marks);
+        patterns::scan(text, marks);
     };
     let (mut marks, normal) = (Marks::new(text), normalize(text));
     marks.include(&normal, scan);

@@ -3,6 +3,8 @@
 //! This crate defines only the wire format. `control-plane` implements the behaviour, and `model` defines the state
 //! names. The JSON is stable: fields are added, never renamed.
 
+#![warn(missing_docs)]
+
 pub mod adoption;
 pub mod agents;
 pub mod alerts;

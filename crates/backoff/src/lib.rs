@@ -1,5 +1,7 @@
 //! The exponential backoff of every retry loop. Callers add their own jitter, because the protocols prescribe different kinds.
 
+#![warn(missing_docs)]
+
 use std::time::Duration;
 
 /// A delay that doubles with each retry, up to a limit.

@@ -5,12 +5,11 @@ use std::io::Read;
 
 use anyhow::{Context, bail, ensure};
 
-use super::{
-    answer::{self, ResponseError},
-    message::{Kind, MessageEncoder, MessageTemplate, Profile},
-    stream::{ReadBuffer, Stream},
-    target::Target,
-};
+use super::message::{Kind, MessageEncoder, MessageTemplate, Profile};
+use super::stream::{ReadBuffer, Stream};
+use super::target::Target;
+use crate::response as answer;
+use crate::response::ResponseError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {

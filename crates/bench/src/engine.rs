@@ -1,13 +1,15 @@
 //! `muster bench reconcile` and `muster bench start`: the host agent's overhead and container start latency, on this
 //! machine's container engine. Needs root, like every host; tests/lab/bench runs both on a lab host.
 
-mod ground;
 mod options;
 mod proxy;
 mod reconcile;
 mod start;
+mod testbed;
 
-use std::{io::Write, path::PathBuf, time::Duration};
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
 
 /// Where both measure.
 #[derive(Debug, clap::Args)]

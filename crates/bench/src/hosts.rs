@@ -1,40 +1,30 @@
 //! `muster bench hosts`: a server with a thousand simulated hosts. Measures the cost of an idle host, the time for all
 //! hosts to join, the cost of a deployment, and the time to push a change to all hosts.
 
-mod line;
 mod machine;
 mod sim;
+mod websocket;
 
-use std::{
-    io::Write,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::io::Write;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use host_proto::{
-    join::{CONNECT_PATH, JOIN_PATH, JoinResponse},
-    limits::METRICS_INTERVAL,
-    message::Facts,
-};
+use host_proto::join::{CONNECT_PATH, JOIN_PATH, JoinResponse};
+use host_proto::limits::METRICS_INTERVAL;
+use host_proto::message::Facts;
 use serde_json::{Value, json};
-use tokio::{
-    task::JoinSet,
-    time::{Instant, sleep},
-};
-
-use super::{
-    api::{Api, Connection},
-    commits::Commits,
-    limits::Limits,
-    process::{Process, reserve_descriptors},
-    server::Server,
-    target::Target,
-};
 use sim::{HostCounters, SimHost};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::api::{Api, Connection};
+use super::commits::Commits;
+use super::limits::Limits;
+use super::process::{Process, reserve_descriptors};
+use super::server::Server;
+use super::target::Target;
 
 /// Concurrent joins. The server allows at most 30 unfinished ones.
 const CONCURRENT_JOINS: usize = 16;

@@ -5,7 +5,6 @@
 //! host benchmarks are `hosts` (simulated hosts on one server) and `engine` (one agent on a real container engine).
 
 mod agent;
-mod answer;
 mod api;
 mod cluster;
 mod commits;
@@ -25,16 +24,18 @@ mod packages;
 mod postgres;
 mod process;
 mod push;
+mod response;
 mod rollout;
 mod server;
 mod stream;
 mod table;
 mod target;
 
-use std::{io::Write, path::PathBuf, time::Duration};
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::Context;
-
 use api::Api;
 use measure::{Mode, Plan, RunMetrics};
 use process::Process;

@@ -35,13 +35,13 @@ mod origin;
 mod ports;
 mod problem;
 mod process;
+mod project;
 mod read;
 mod security;
 mod service;
 mod shell;
 mod values;
 mod walk;
-mod whole;
 
 pub use build::{Build, Builder};
 pub use problem::{Priority, Problem, Severity};
@@ -214,7 +214,7 @@ pub enum ReferenceKind {
 pub fn parse(input: &Input<'_>) -> Result<Project, Vec<Problem>> {
     let mut problems = problem::Problems::new(input.files);
     let env_files = environment::EnvFiles::Provided(input.env_files);
-    match whole::project(input, &env_files, &mut problems) {
+    match project::project(input, &env_files, &mut problems) {
         Some(project) if !problems.has_errors() => Ok(Project { warnings: problems.into_list(), ..project }),
         Some(_) | None => Err(problems.into_list()),
     }
@@ -224,7 +224,7 @@ pub fn parse(input: &Input<'_>) -> Result<Project, Vec<Problem>> {
 pub fn references(input: &Input<'_>) -> Result<Vec<Reference>, Vec<Problem>> {
     let mut problems = problem::Problems::new(input.files);
     let recorder = environment::EnvFiles::Recording(std::cell::RefCell::new(BTreeMap::new()));
-    let project = match whole::project(input, &recorder, &mut problems) {
+    let project = match project::project(input, &recorder, &mut problems) {
         Some(project) if !problems.has_errors() => project,
         Some(_) | None => return Err(problems.into_list()),
     };
@@ -254,7 +254,7 @@ pub fn declared_name(input: &Input<'_>) -> Option<String> {
 
 /// Returns the profiles that the services declare, or none if the files are invalid; `parse` reports why.
 pub fn profiles(input: &Input<'_>) -> BTreeSet<String> {
-    whole::profiles(input)
+    project::profiles(input)
 }
 
 /// Derives a project name from a directory name as Compose does: lowercased, with invalid characters removed. Returns

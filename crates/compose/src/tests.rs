@@ -16,7 +16,7 @@ mod mounting;
 mod options;
 mod refusals;
 mod releases;
-mod whole;
+mod validation;
 
 /// The variables, env files and profiles to parse a project with.
 #[derive(Default)]

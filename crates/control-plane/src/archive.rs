@@ -2,14 +2,13 @@
 //! compressed tar, so standard tools can inspect it. The master key is excluded, so that a leaked backup does not
 //! expose its secrets.
 
-mod make;
+mod create;
 mod restore;
 
+pub use create::{BackupSummary, backup};
+pub use restore::{Restored, restore};
 use serde::{Deserialize, Serialize};
 use server_base::blobs::files;
-
-pub use make::{BackupSummary, backup};
-pub use restore::{Restored, restore};
 pub use store::Counts;
 
 /// The archive's first entry.

@@ -3,7 +3,7 @@
 mod console;
 mod health;
 mod metrics;
-mod router;
+pub(crate) mod router;
 mod scopes;
 
 use std::sync::Arc;

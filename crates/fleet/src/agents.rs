@@ -1,10 +1,10 @@
 //! Agent inventory: stored rows overlaid with live session state (connection status, last message time). Reads never
 //! load the whole fleet.
 
-pub(crate) mod alive;
 mod config;
 mod detail;
 pub(crate) mod expiry;
+pub(crate) mod heartbeat;
 mod messages;
 pub(crate) mod routes;
 pub(crate) mod sessions;
@@ -17,12 +17,11 @@ use std::time::Duration;
 
 use api::agents::{AgentSummary, Drift, Offered};
 use bytes::Bytes;
+pub(crate) use messages::messages;
 use model::{RevisionId, UnixMillis};
 use opamp_proto::{InstanceUid, Part};
 use opamp_server::Server;
 use store::{AgentQuery, AuditEntry, ForgetOutcome, Store, StoreError};
-
-pub(crate) use messages::messages;
 
 use crate::configs::Configs;
 use crate::opamp::{Endpoint, scrub};

@@ -22,7 +22,8 @@ mod candidate;
 pub(crate) mod catalogue;
 mod change;
 mod compose;
-mod damped;
+mod config_tracker;
+mod damping;
 mod decide;
 mod failures;
 mod guard;
@@ -33,7 +34,6 @@ mod missing_components;
 mod observed;
 mod offers;
 pub(crate) mod own_metrics;
-mod placed;
 mod plan;
 mod preview;
 mod profile;
@@ -50,23 +50,22 @@ use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+pub(crate) use change::{ChangeError, NewRollout};
+pub(crate) use config_tracker::ConfigTracker;
+pub(crate) use failures::{FailureGroup, Failures};
+pub(crate) use mirror::SyncReply;
 use model::assignment::rollout::Status;
 use model::assignment::{ApplyStatus, Damper};
 use model::{AssignmentId, ConfigPlacement, ConfigState, Slot};
+pub(crate) use offers::Offers;
 use opamp_proto::InstanceUid;
+pub(crate) use plan::{Plan, to_config_files};
 use rejections::Rejections;
+pub(crate) use rollouts::{Prepare, Prepared, Rollouts};
 use server_base::events::Hub;
 use server_base::secrets::Sealer;
 use store::{Store, StoreError};
 use tokio::sync::Notify;
-
-pub(crate) use change::{ChangeError, NewRollout};
-pub(crate) use failures::{FailureGroup, Failures};
-pub(crate) use mirror::SyncReply;
-pub(crate) use offers::Offers;
-pub(crate) use placed::ConfigTracker;
-pub(crate) use plan::{Plan, to_config_files};
-pub(crate) use rollouts::{Prepare, Prepared, Rollouts};
 
 use crate::peers::{Notice, Peers};
 

@@ -239,7 +239,7 @@ impl Runtime {
 
     fn start_tasks(&self, base: &server_base::Context) {
         base.spawn(agents::silence::run(self.server.clone()));
-        base.spawn(agents::alive::run(self.clone()));
+        base.spawn(crate::agents::heartbeat::run(self.clone()));
         base.spawn(trust::task::run(self.server.clone()));
         if self.store.is_shared() {
             base.spawn(self.server.handler().peers.clone().run());

@@ -53,7 +53,7 @@ pub async fn diagnose(options: &Options) -> Result<Vec<Check>, RunError> {
         has_nft: nft.is_ok(),
         mounted: [options.files(), options.secrets()],
         range: network_range(options)?,
-        blocks: host_drivers::blocks::of_machine(),
+        blocks: host_drivers::used_subnets::of_machine(),
         firewall,
         used_ports,
         disks: crate::machine::facts(options, docker).disk,

@@ -205,7 +205,7 @@ pub(crate) async fn check(parts: crate::logs::Parts, re: Option<String>, image: 
         None => Err("the container engine is not responding".to_owned()),
     };
     let checked = ImageChecked { image, digest: found.clone().ok(), error: found.err().unwrap_or_default() };
-    parts.link.respond(re, host_proto::ToServer::ImageChecked(checked));
+    parts.link.respond(re, host_proto::message::ToServer::ImageChecked(checked));
 }
 
 /// Where images and the build cache are stored.

@@ -5,6 +5,7 @@ mod hello;
 
 use std::sync::Arc;
 
+pub(crate) use hello::Machine;
 use host_drivers::docker::Engine;
 use host_proto::agent::{self, Event, Input, OfflineCause, Output, TokenChoice};
 use host_proto::id::ReplicaId;
@@ -26,7 +27,6 @@ use crate::socket::{self, ConnectParams, SocketCommand, SocketEvent};
 use crate::status::StatusFile;
 use crate::streams::{self, Target};
 use crate::upgrade::Upgrader;
-pub(crate) use hello::Machine;
 
 /// Clock skew above this many seconds is logged (R9).
 const MAX_SKEW_S: i64 = 5;
@@ -177,7 +177,7 @@ impl Link {
                 }
                 ToAgent::Upgrade(upgrade) => {
                     let status = self.parts.upgrader.handle(upgrade);
-                    self.parts.handle.respond(frame.id, host_proto::ToServer::UpgradeStatus(status));
+                    self.parts.handle.respond(frame.id, host_proto::message::ToServer::UpgradeStatus(status));
                 }
                 _ => self.handle_request(*frame),
             },
@@ -325,7 +325,10 @@ impl Link {
     fn handle_request(&self, frame: Frame<ToAgent>) {
         if let ToAgent::Maintenance(order) = &frame.body {
             let status = order.status(self.parts.snapshot.borrow().replicas.as_deref());
-            return self.parts.handle.respond(frame.id, host_proto::ToServer::MaintenanceStatus(status));
+            return self
+                .parts
+                .handle
+                .respond(frame.id, host_proto::message::ToServer::MaintenanceStatus(status));
         }
         if let ToAgent::Build(_)
         | ToAgent::BuildCancel(_)

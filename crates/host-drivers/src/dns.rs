@@ -4,7 +4,7 @@
 //!
 //! `zone` and `answer` are pure; `server` owns the sockets; `upstream` and `relay` forward queries.
 
-mod answer;
+pub mod answer;
 mod limit;
 mod relay;
 mod server;

@@ -6,6 +6,7 @@ mod completion;
 mod connect;
 mod create;
 mod credential_helper;
+mod errors;
 pub mod events;
 pub mod exec;
 mod foreign;
@@ -22,7 +23,6 @@ mod spec;
 mod status;
 mod storage;
 mod timestamp;
-mod trouble;
 mod tunnel;
 pub mod volumes;
 
@@ -31,12 +31,11 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bollard::Docker;
-use host_proto::id::HostId;
-use reconcile::{Container, ContainerState};
-
 pub use connect::{ApiVersion, EngineInfo};
+use host_proto::id::HostId;
 pub use observe::{ObserveRequest, Observer};
 pub use pull::BuiltInRegistry;
+use reconcile::{Container, ContainerState};
 pub use storage::{CacheRecord, StoredImage};
 
 /// Options for connecting to an engine.

@@ -1,10 +1,8 @@
 //! Files and secrets for containers. They are written atomically with the desired mode and owner, and verified against
 //! their hash. Secrets are stored only in memory. Unmanaged files in these directories are left alone.
 
-mod memory;
 pub(crate) mod start_gate;
-
-pub use memory::release;
+mod tmpfs;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -20,6 +18,7 @@ use host_proto::desired::File;
 use host_proto::id::FileId;
 use reconcile::{FileStatus, Observed, StepError, StepErrorKind};
 use sha2::{Digest as _, Sha256};
+pub use tmpfs::release;
 
 use crate::docker::FileDirs;
 
@@ -144,7 +143,7 @@ impl Files {
         self.create_dirs()?;
         let _shared = self.write_lock.read().unwrap_or_else(PoisonError::into_inner);
         if file.secret {
-            memory::ensure(&self.dirs.secrets)?;
+            tmpfs::ensure(&self.dirs.secrets)?;
         }
         let path = self.dirs.path_of(file);
         write_atomically(file, &path, &bytes).map_err(|error| io_error("write", &path, &error))

@@ -6,11 +6,11 @@
 //! sessions of removed replicas.
 
 mod balance;
-mod door;
-mod lives;
 mod relay;
+mod sessions;
 mod tcp;
 mod udp;
+mod udp_socket;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,17 +19,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use balance::Pool;
 use host_proto::desired::{Protocol, Route};
 use host_proto::id::RouteId;
 use serde::{Deserialize, Serialize};
+use sessions::SessionTracker;
 use socket2::{Domain, Socket, Type};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
+use udp_socket::RouteSocket;
 
 use crate::netd::{Config, protocol};
-use balance::Pool;
-use door::RouteSocket;
-use lives::SessionTracker;
 
 /// How long sessions continue after their replica is removed.
 const SESSION_GRACE: Duration = Duration::from_secs(30);

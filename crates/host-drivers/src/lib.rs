@@ -1,17 +1,17 @@
 //! The only crate that touches a host: its container engine, firewall, files, DNS and published ports. It observes the
 //! host and executes what `reconcile` plans, and makes no decisions itself.
 
-pub mod blocks;
 pub mod bridges;
 pub mod dns;
 pub mod docker;
+pub mod drivers;
 pub mod facts;
 pub mod files;
 pub mod forward;
-pub mod hands;
 pub mod health;
 pub mod mesh;
 pub mod metrics;
 pub mod netd;
 pub mod nft;
 pub mod uploads;
+pub mod used_subnets;

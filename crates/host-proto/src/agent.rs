@@ -9,7 +9,7 @@ mod inbox;
 mod input;
 mod outbox;
 mod output;
-mod pause;
+mod reconnect;
 mod session;
 
 pub use input::{Failure, Input};

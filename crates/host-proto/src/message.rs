@@ -1,15 +1,13 @@
 //! Protocol messages: `ToServer` from a host, `ToAgent` from the control plane.
 
-mod fault;
+mod error;
 mod ingress;
 mod logs;
 mod metrics;
 mod session;
 mod state;
 
-use serde_json::value::{RawValue, to_raw_value};
-
-pub use fault::{CloseCode, ErrorCode, ErrorMessage};
+pub use error::{CloseCode, ErrorCode, ErrorMessage};
 pub use ingress::{CertFailed, CertFailure, CertIssued, IngressStatus, ServiceTraffic};
 pub use logs::{
     Direction, EndReason, HostLogLevel, HostLogLine, HostLogSource, HostLogsTail, LogLine, LogLines,
@@ -18,6 +16,7 @@ pub use logs::{
 pub use metrics::{
     AgentMetrics, DiskMetrics, EngineMetrics, HostMetrics, Metrics, NetMetrics, ReplicaMetrics,
 };
+use serde_json::value::{RawValue, to_raw_value};
 pub use session::{
     AgentBuild, Disk, DockerFacts, Facts, Foreign, Goodbye, Hello, HelloAck, Identity, Intervals, Limits,
     Ping, Pong, ProtocolVersion, SubnetUser, TokenRotate, TokenRotated, UsedSubnet, WireGuardFacts,

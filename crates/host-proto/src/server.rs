@@ -6,16 +6,16 @@ mod input;
 pub mod join;
 mod outbox;
 mod output;
-mod pace;
 mod pacer;
 mod probe;
 pub mod ratchet;
+mod rate_limit;
 mod rotation;
 mod session;
 
 pub use admission::{Admission, Alert, Claimant, EnrolledIdentity, Refusal, Verdict};
 pub use input::{Input, SessionParams};
 pub use output::{Output, Plan};
-pub use pace::HostRateLimiter;
 pub use ratchet::Ratchet;
+pub use rate_limit::HostRateLimiter;
 pub use session::{Session, Settings};

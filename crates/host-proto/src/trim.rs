@@ -8,7 +8,7 @@
 
 mod connection;
 mod inventory;
-mod lines;
+mod logs;
 mod machine;
 mod states;
 

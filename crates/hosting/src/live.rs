@@ -1,9 +1,9 @@
 //! In-memory state of hosts: their connections and latest reports. Everything durable is in the store.
 
 pub(crate) mod disks;
-pub(crate) mod known;
 mod mesh;
 mod outages;
+pub(crate) mod tracker;
 pub(crate) mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,14 +23,13 @@ use model::UnixMillis;
 use model::hosting::Subnet;
 use scheduler::failover::{Monitor, Timers};
 use scheduler::{Drained, IsolatedNetworks, OccupiedSubnet, Presence, Routes};
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
-use tokio::time::Instant;
-
-pub(crate) use self::known::DepartingReplicas;
-use self::known::{AssignedReplicas, HostTracker, SentState};
 use server_base::charts::Chart;
 use server_base::events::Hub;
 use server_base::lock;
+use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::time::Instant;
+pub(crate) use tracker::DepartingReplicas;
+use tracker::{AssignedReplicas, HostTracker, SentState};
 
 /// Capacity of a connection's command queue.
 const COMMAND_QUEUE_CAPACITY: usize = 256;

@@ -11,19 +11,19 @@ use std::str::FromStr;
 use crate::selector::Selector;
 use crate::time::UnixMillis;
 
+pub mod apply_status;
 pub mod damper;
 pub mod delivery;
 pub mod desired;
 pub mod rollout;
 pub mod slot;
-pub mod standing;
 pub mod strategy;
 
+pub use apply_status::{ApplyStatus, ConfigPlacement, ConfigState, ReportedStatus};
 pub use damper::Damper;
 pub use desired::{Desired, DesiredSource, desired};
 pub use rollout::{Fault, FaultKind, Rollout, Step};
 pub use slot::Slot;
-pub use standing::{ApplyStatus, ConfigPlacement, ConfigState, ReportedStatus};
 pub use strategy::Strategy;
 
 /// The database ID of a configuration.

@@ -7,10 +7,10 @@ mod host;
 pub mod ingress;
 mod mesh;
 mod project;
+mod project_snapshot;
 mod registry_grant;
 mod replica;
 mod task;
-mod world;
 
 pub use adoption::Adoption;
 pub use deployment::{Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome};
@@ -20,7 +20,7 @@ pub use project::{
     BadSubnet, FileKind, FileVersion, NetworkPlacement, Project, RegistryCredential, Release, Service,
     Subnet, VolumePlacement,
 };
+pub use project_snapshot::{DesiredReplicas, ProjectSnapshot};
 pub use registry_grant::RegistryGrant;
 pub use replica::{Address, Phase, Replica};
 pub use task::{JobContainer, Task, TaskDetails, TaskKind};
-pub use world::{DesiredReplicas, ProjectSnapshot};

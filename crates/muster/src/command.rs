@@ -29,21 +29,17 @@ mod labels;
 mod login;
 mod packages;
 mod progress;
-mod reach;
 mod render;
 mod resources;
 mod rollout;
+mod rollout_control;
+mod selection;
 mod sign_in;
-mod steer;
 mod supervisor;
 mod tokens;
 mod users;
 mod views;
 mod webhooks;
-
-use crate::cli::CompletionArgs;
-use crate::failure::Failure;
-use crate::output;
 
 pub(crate) use admin::admin;
 #[cfg(target_os = "linux")]
@@ -69,6 +65,10 @@ pub(crate) use tokens::tokens;
 pub(crate) use users::{passwd, users};
 pub(crate) use views::views;
 pub(crate) use webhooks::webhooks;
+
+use crate::cli::CompletionArgs;
+use crate::failure::Failure;
+use crate::output;
 
 /// A runtime for one command.
 struct Runtime(tokio::runtime::Runtime);

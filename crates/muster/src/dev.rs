@@ -2,18 +2,17 @@
 //! machine as a host if it has a container engine, and logs in the CLI.
 
 mod agent;
-mod breath;
-#[cfg(target_os = "linux")]
-mod door;
+mod demo_health;
 #[cfg_attr(not(target_os = "linux"), path = "dev/host_unsupported.rs")]
 mod host;
+#[cfg(target_os = "linux")]
+mod tls_proxy;
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use control_plane::{Config, RawConfig};
-
 use tokio::sync::watch;
 
 use crate::cli::DevArgs;

@@ -16,6 +16,8 @@
 //! extension points. Internally, `runner.rs` is the task that owns the session, and `ws.rs` and `http.rs` are the two
 //! transports, built on `dial.rs` and `tls.rs`.
 
+#![warn(missing_docs)]
+
 mod builder;
 mod client;
 mod connections;

@@ -4,6 +4,8 @@
 //! Reading order: [`wire`] (messages), [`raw`] (the server's fast decoder), [`frame`] and [`limits`], the small types
 //! [`uid`], [`capabilities`], [`hash`], [`moment`]; then the sessions [`agent`] and [`server`].
 
+#![warn(missing_docs)]
+
 pub mod agent;
 pub mod capabilities;
 pub mod frame;

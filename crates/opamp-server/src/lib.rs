@@ -12,11 +12,12 @@
 //! [`agents`] (the live sessions); then, inside, `service` (one HTTP request), `exchange` (one message), `http`
 //! and `websocket` (the two transports), `listener` (sockets and TLS).
 
+#![warn(missing_docs)]
+
 mod admission;
 pub mod agent;
 pub mod agents;
 mod budget;
-mod carried;
 mod clock;
 mod exchange;
 mod fallback;
@@ -24,11 +25,12 @@ mod gzip;
 pub mod handler;
 mod http;
 mod listener;
+mod log_throttle;
+mod offer_history;
 mod outbox;
 mod pollers;
 pub mod proxy_protocol;
 mod requests;
-mod seldom;
 pub mod server;
 mod service;
 pub mod settings;
@@ -46,9 +48,9 @@ pub use handler::{
     ConnectRequest, Direction, Forwarding, Handler, Overload, Refusal, Rejection, StatusReport,
 };
 pub use listener::TlsSource;
+pub use log_throttle::Seldom;
 pub use opamp_proto;
 pub use opamp_proto::server::Transport;
-pub use seldom::Seldom;
 pub use server::Server;
 pub use service::OpampService;
 pub use settings::Settings;

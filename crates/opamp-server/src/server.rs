@@ -9,30 +9,28 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use opamp_proto::InstanceUid;
+pub use opamp_proto::server::Transport;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
-
-pub use opamp_proto::server::Transport;
 
 use crate::admission::Admission;
 use crate::agent::{Agent, CloseReason, Disconnect, Peer};
 use crate::agents::Agents;
 use crate::budget::Budget;
-use crate::carried::OfferHistory;
 use crate::clock::Clock;
 use crate::fallback::{Fallback, FallbackBody};
 use crate::handler::Handler;
 use crate::listener::{self, TlsSource};
+use crate::log_throttle::Seldom;
+use crate::offer_history::OfferHistory;
 use crate::outbox::Outbox;
-use crate::pollers;
-use crate::seldom::Seldom;
 use crate::service::OpampService;
 use crate::settings::Settings;
 use crate::traffic::Traffic;
 use crate::upload::{Upload, UploadRefusal, UploadSink};
-use crate::visit;
 use crate::websocket::Codec;
+use crate::{pollers, visit};
 
 /// An OpAMP server. Clones share the same state.
 pub struct Server<H: Handler> {

@@ -1,9 +1,8 @@
 //! Plans containers: one per replica, identified by its `spec_hash` (R27). Removals are planned first, because an
 //! address or a singleton's slot must be released before it is reused.
 
-mod make;
-
-pub(crate) use make::dependencies;
+pub(crate) use create::dependencies;
+mod create;
 mod removal;
 pub(crate) mod writers;
 
@@ -93,9 +92,9 @@ fn plan_replica(planner: &mut Planner<'_>, spec: &ReplicaSpec, grouped: &Grouped
     let primary = grouped.primary.get(&spec.replica_id).copied();
     match (spec.desired, primary) {
         (DesiredRun::Absent | DesiredRun::Unknown, _) => {}
-        (_, None) => make::create(planner, spec, grouped, None),
+        (_, None) => create::create(planner, spec, grouped, None),
         (_, Some(container)) if container.spec_hash != spec.spec_hash => {
-            make::create(planner, spec, grouped, Some(container));
+            create::create(planner, spec, grouped, Some(container));
         }
         (DesiredRun::Job, Some(_)) => {}
         (DesiredRun::Stopped, Some(container)) => stop(planner, spec, container),
@@ -124,7 +123,7 @@ fn ensure_running(
             // Exiting is expected: a finished job is reported and never rerun (R40).
             RestartPolicy::OnFailure | RestartPolicy::No => {}
         },
-        ContainerState::Dead => make::create(planner, spec, grouped, Some(container)),
+        ContainerState::Dead => create::create(planner, spec, grouped, Some(container)),
         // The engine is working on it, a user paused it, or the state is unknown: leave it unchanged.
         ContainerState::Restarting
         | ContainerState::Removing
@@ -141,7 +140,7 @@ fn attachments(
 ) -> Result<Vec<Action>, HoldReason> {
     let mut actions = Vec::new();
     for attachment in &spec.networks {
-        let name = make::network_name(planner, &attachment.network_id)?;
+        let name = create::network_name(planner, &attachment.network_id)?;
         if !container.networks.contains_key(name) {
             let (container, network) = (container.id.clone(), name.to_owned());
             actions.push(Action::Connect { container, network, ip: attachment.ip });
@@ -166,13 +165,13 @@ fn start(planner: &mut Planner<'_>, spec: &ReplicaSpec, container: &Container, g
     let may_recreate = planner.allowed.fresh && !planner.allowed.unclaimed.contains(&spec.replica_id);
     if may_recreate && planner.retries.failures(&Item::Replica(spec.replica_id.clone())) >= MAX_START_FAILURES
     {
-        return make::create(planner, spec, grouped, Some(container));
+        return create::create(planner, spec, grouped, Some(container));
     }
     let first = container.state == ContainerState::Created;
-    let prepared = make::may_start(planner, spec, grouped, first)
+    let prepared = create::may_start(planner, spec, grouped, first)
         .and_then(|()| match first {
-            true => make::conflicting_removals(planner, spec, grouped),
-            false => make::volume_conflict_removals(planner, spec, grouped),
+            true => create::conflicting_removals(planner, spec, grouped),
+            false => create::volume_conflict_removals(planner, spec, grouped),
         })
         .and_then(|blockers| Ok([blockers, writers::check(planner, spec, grouped)?].concat()))
         .and_then(|blockers| Ok((blockers, attachments(planner, spec, container)?)));

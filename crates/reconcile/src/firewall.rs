@@ -4,22 +4,20 @@
 //! The table runs just before the engine's own rules, and a packet must pass both: the engine can still drop what is
 //! accepted here (R49), but cannot accept what is rejected here.
 
-mod block;
+mod cidr;
 mod explicit;
 mod mesh;
 mod ports;
 mod ruleset;
 mod services;
 
+pub use cidr::{Cidr, InvalidCidr, Subnet};
 use host_proto::desired::{DesiredState, Egress, Network};
 use host_proto::id::RuleId;
-
-pub use block::{Cidr, InvalidCidr, Subnet};
 pub use ports::{PortFacts, PublishedPort};
 pub use ruleset::{BRIDGE_PREFIX, Ruleset, TABLE};
-pub use services::service_addresses;
-
 use ruleset::{Chains, Zone};
+pub use services::service_addresses;
 
 /// A compiled table, and the parts of the state that it omits.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //! Its `Display` output is what `muster diff` and the log show. Each resource kind is planned in its own module; this
 //! one defines the plan and the checks that every step passes.
 
-mod show;
+mod display;
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::action::Action;
 use crate::actual::Actual;
 use crate::allowed::{Allowed, RefusedRemovals};
 use crate::item::{Item, Phase};
-use crate::memory::RetryState;
+use crate::retry::RetryState;
 use crate::{containers, files, networks, takeover, volumes};
 
 /// The result of planning.

@@ -14,8 +14,8 @@ use crate::actual::{Actual, Container, ContainerState, Observed};
 use crate::containers::{dependencies, writers};
 use crate::images::pull_name;
 use crate::item::Item;
-use crate::memory::RetryState;
 use crate::plan::{HoldReason, Plan};
+use crate::retry::RetryState;
 
 /// Window for counting restarts.
 pub const CRASH_WINDOW: Duration = Duration::from_secs(60);

@@ -14,7 +14,7 @@ use model::hosting::{
 use model::service::canary::{Approval, CanarySpec, LowTraffic, Stage, StageState};
 
 use self::gate::Finding;
-use crate::judge::{Verdict, evaluate};
+use crate::readiness::{Verdict, evaluate};
 use crate::step::{Change, Step};
 
 /// Interval at which a stage's traffic is evaluated.

@@ -13,7 +13,7 @@ use model::hosting::{
 };
 use model::service::{JobSpec, Overlap, Scale};
 
-use crate::judge::{Verdict, evaluate_prepared};
+use crate::readiness::{Verdict, evaluate_prepared};
 use crate::step::{Change, Step};
 use crate::world::{HostView, offline_host};
 

@@ -9,12 +9,10 @@ use model::service::{MountSource, Placement, Scale, VolumeOrigin, bind};
 use model::{Attributes, Selector};
 
 use crate::blocks::usable_network;
-use crate::left;
+use crate::capacity::{NetworkCapacity, remaining_capacity};
 use crate::mobility::has_old_agent;
-use crate::platform;
-use crate::room::{NetworkCapacity, remaining_capacity};
-use crate::spread;
 use crate::world::{HostView, Presence};
+use crate::{leftover as left, platform, spread};
 
 /// Why a host cannot take a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Tracks which replicas write which data. A volume has one writer unless the desired releases share it, and a service
 //! is placed on the host that already has its volume. Hosts enforce the first rule using `sole_writer`.
 
-mod review;
+pub mod review;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,10 @@ use host_proto::id::{HostId, ServiceId};
 use host_proto::inventory::Storage;
 use model::hosting::{ProjectSnapshot, Release, Replica, Service};
 use model::service::{Mount, MountSource, Order, VolumeOrigin};
-
 pub use review::{Findings, Proposed, review};
 
 use crate::desired::engine_volume_name;
-use crate::left::VolumeBlocked;
+use crate::leftover::VolumeBlocked;
 use crate::place::matches_placement;
 use crate::world::HostView;
 

@@ -19,7 +19,7 @@ use model::service::{
     ServiceSpec, SharedResources, Spread, Update, VolumeSpec,
 };
 use proptest::prelude::*;
-use scheduler::left::{Leftover, find_leftover};
+use scheduler::leftover::{Leftover, find_leftover};
 use scheduler::{Change, HostSubnets, HostView, Presence, place, step};
 
 fn host(number: u8, zone: Option<&str>) -> HostView {

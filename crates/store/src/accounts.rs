@@ -5,15 +5,13 @@ pub mod sign_in;
 use model::{Role, Scope, TokenHash, UnixMillis, User, UserId};
 use serde_json::{Value, json};
 
-use crate::answers;
-use crate::api_tokens;
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
 use crate::sql::{Connection, OptionalExtension, Row};
 use crate::store::Store;
-use crate::value;
 use crate::version::Expected;
 use crate::writer::{Db, Durability};
+use crate::{api_tokens, idempotency as answers, value};
 
 /// A user to create.
 #[derive(Clone, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //! `list` and `row` read, and `forget` deletes. `attributes`, `posting` and `select` implement the selector index.
 
 pub mod affected;
+mod alert_groups;
 pub(crate) mod apply;
 mod attributes;
 mod by_name;
@@ -9,14 +10,13 @@ pub(crate) mod cache;
 pub mod components;
 mod cursor;
 pub mod enrol;
-mod figures;
 mod forget;
 mod health_history;
 mod hot;
 pub mod labels;
 mod list;
 pub(crate) mod pending;
-mod placing;
+mod placements;
 mod posting;
 mod precedence;
 pub(crate) mod prefetch;
@@ -30,20 +30,20 @@ mod search;
 mod select;
 mod slots;
 mod statements;
+mod stats;
 mod targets;
-mod trouble;
 pub mod write;
 
+pub use alert_groups::{AlertGroup, AlertGroups};
 pub use cursor::{Cursor, InvalidCursor};
 pub use enrol::{EnrolOutcome, Enrolment};
-pub use figures::VersionCount;
 pub use forget::ForgetOutcome;
 pub use labels::{LabelReport, LabelTarget};
-pub use placing::{AgentName, AssignmentCount};
+pub use placements::{AgentName, AssignmentCount};
 pub use precedence::MatchCounts;
 pub use preview::{Preview, PreviewAgent, PreviewOutcome, PreviewQuery};
 pub use query::{AgentCounts, AgentPage, AgentQuery, AgentSort, HealthFilter, SortKey};
 pub use row::AgentBinding;
 pub(crate) use statements::Statements;
-pub use trouble::{AlertGroup, AlertGroups};
+pub use stats::VersionCount;
 pub use write::{AgentWrite, Mark, Replaced, SessionStart, WriteReport};

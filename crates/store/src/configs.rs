@@ -1,10 +1,15 @@
 //! Configurations and their immutable revisions. The control plane validates file contents. Types are in `types`, and
 //! row decoding in `read`.
 
-mod noun;
 mod read;
+mod types;
 
 use model::{ConfigId, RevisionId, Slot};
+use read::{REVISION, config, history, page, revision, with_files};
+pub use types::{
+    AddRevisionOutcome, ChangeOutcome, ConfigPage, ConfigRow, HistoryRow, NewRevision, RevisionBase,
+    RevisionRow, StoredFile,
+};
 
 use crate::audit::{self, AuditEntry};
 use crate::error::StoreError;
@@ -13,12 +18,6 @@ use crate::store::Store;
 use crate::value::unsigned;
 use crate::version::Expected;
 use crate::writer::Durability;
-
-pub use noun::{
-    AddRevisionOutcome, ChangeOutcome, ConfigPage, ConfigRow, HistoryRow, NewRevision, RevisionBase,
-    RevisionRow, StoredFile,
-};
-use read::{REVISION, config, history, page, revision, with_files};
 
 impl Store {
     /// Lists configurations whose name or description contains `text`, sorted by name and starting after `after`.

@@ -10,7 +10,6 @@
 pub mod accounts;
 pub mod agents;
 pub mod alerts;
-pub mod answers;
 pub mod api_tokens;
 pub mod assignments;
 pub mod audit;
@@ -25,6 +24,7 @@ pub mod credentials;
 pub mod hosting;
 
 mod error;
+pub mod idempotency;
 mod migrate;
 mod open;
 pub mod options;
@@ -54,7 +54,6 @@ pub use agents::{
     MatchCounts, Preview, PreviewAgent, PreviewOutcome, PreviewQuery, Replaced, SessionStart, SortKey,
     VersionCount, WriteReport,
 };
-pub use answers::{Claim, KeyedRequest};
 pub use api_tokens::{ApiAccess, NewApiToken};
 pub use assignments::{AssignmentChange, Override};
 pub use audit::{Actor, ActorKind, AuditEntry, AuditOrder, AuditQuery, AuditRecord};
@@ -75,6 +74,7 @@ pub use hosting::join::{JoinAttempt, JoinOutcome, NewJoinToken};
 pub use hosting::links::{HostLink, HostSession};
 pub use hosting::loads::{HostLoad, HostPorts, HostRows};
 pub use hosting::steps::{ProjectWrite, TimedReport};
+pub use idempotency::{Claim, KeyedRequest};
 pub use options::{OpenOptions, Purpose};
 pub use packages::{PackageFile, PackageRow};
 pub use postgres::{DatabaseHealth, PostgresError, check_url, database_address, import, inspect, redact_url};

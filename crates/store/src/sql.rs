@@ -5,7 +5,7 @@
 //! [`Statement::submit_batched`].
 
 mod error;
-mod params;
+pub(crate) mod params;
 mod row;
 pub(crate) mod scopes;
 mod statement;

@@ -14,20 +14,20 @@
 pub mod certificates;
 pub mod deadline;
 pub mod fake_server;
-pub mod obedient;
 pub mod operator;
 pub mod peer;
 pub mod postgres;
 pub mod raw;
+pub mod sim_agent;
 pub mod sim_host;
 pub mod websocket;
 
 pub use certificates::Authority;
 pub use deadline::{DEADLINE, poll_until_some, until, until_async, until_some, with_deadline, within};
 pub use fake_server::FakeServer;
-pub use obedient::SimAgent;
 pub use operator::Operator;
 pub use peer::{Peer, Request};
 pub use postgres::Postgres;
+pub use sim_agent::SimAgent;
 pub use sim_host::{HelloOptions, ImageBehavior, Machine, SimHost};
 pub use websocket::{Frame, opcode};

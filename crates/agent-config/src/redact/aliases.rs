@@ -4,8 +4,8 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-use super::anywhere::name_before;
 use super::flow::{self, Policy, Role};
+use super::patterns::name_before;
 use super::{Marks, lines, names};
 
 /// A key under which every value is masked.

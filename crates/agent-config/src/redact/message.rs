@@ -1,7 +1,7 @@
 //! Fragments of configuration in the middle of a message: `password: x`, Go's `map[password:x]`, and flow collections.
 
-use super::anywhere::{name_before, value_after};
 use super::flow::{self, Policy, Role};
+use super::patterns::{name_before, value_after};
 use super::{Marks, names};
 
 pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {

@@ -1,21 +1,17 @@
 //! `muster bench reconcile`: an idle agent with 200 sleeping replicas. Measures the cost of its reconcile passes and
 //! its engine requests, and checks that it writes nothing.
 
-use std::{
-    collections::BTreeMap,
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use tokio::time::sleep;
 
-use super::{
-    EngineArgs,
-    ground::Testbed,
-    proxy::{Calls, Proxy},
-};
+use super::EngineArgs;
+use super::proxy::{Calls, Proxy};
+use super::testbed::Testbed;
 use crate::limits::Limits;
 use crate::process::Process;
 use crate::server::Server;

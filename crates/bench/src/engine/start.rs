@@ -1,24 +1,18 @@
 //! `muster bench start`: time from a deployment request to a running container, alternating with `docker run -d` of the
 //! same image and options on the same engine.
 
-use std::{
-    process::Stdio,
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::process::Stdio;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
-use tokio::{
-    io::{AsyncBufReadExt, BufReader, Lines},
-    process::{Child, ChildStdout, Command},
-    time::timeout,
-};
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::time::timeout;
 
-use super::{
-    EngineArgs,
-    ground::{PROJECT, Testbed},
-    options::RunFlags,
-};
+use super::EngineArgs;
+use super::options::RunFlags;
+use super::testbed::{PROJECT, Testbed};
 use crate::limits::Limits;
 use crate::server::Server;
 

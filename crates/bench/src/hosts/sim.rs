@@ -1,34 +1,26 @@
 //! A simulated host: the real agent session over a connection, without an engine. It applies every desired state
 //! immediately, and sends the same pings and metrics as an agent.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::bail;
-use host_proto::{
-    DesiredState, Frame, Moment, ToServer,
-    agent::{Event, Input, Output, Session, Settings},
-    desired::Section,
-    limits::METRICS_INTERVAL,
-    mesh::{LinkState, LinkStatus, MeshStatus},
-    message::{
-        AgentMetrics, DiskMetrics, EngineMetrics, Hello, HostMetrics, Metrics, NetMetrics, Pong,
-        ReplicaMetrics, SectionResult, StateApplied,
-    },
-    report::Outcome,
+use host_proto::agent::{Event, Input, Output, Session, Settings};
+use host_proto::desired::Section;
+use host_proto::limits::METRICS_INTERVAL;
+use host_proto::mesh::{LinkState, LinkStatus, MeshStatus};
+use host_proto::message::{
+    AgentMetrics, DiskMetrics, EngineMetrics, Hello, HostMetrics, Metrics, NetMetrics, Pong, ReplicaMetrics,
+    SectionResult, StateApplied,
 };
+use host_proto::report::Outcome;
+use host_proto::{DesiredState, Frame, Moment, ToServer};
 use tokio::time::Instant;
 
-use super::{
-    line::{HostSocket, Received},
-    machine,
-};
+use super::machine;
+use super::websocket::{HostSocket, Received};
 use crate::target::Target;
 
 /// Totals across all simulated hosts.

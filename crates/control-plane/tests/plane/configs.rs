@@ -2,8 +2,7 @@
 
 use opamp_proto::wire::{AgentCapabilities as Bit, AgentToServer, RemoteConfigStatus, RemoteConfigStatuses};
 use serde_json::{Value, json};
-
-use testkit::obedient::{FAILURE, uid};
+use testkit::sim_agent::{FAILURE, uid};
 use testkit::{Operator, SimAgent};
 
 use crate::fleet::{agent, first_admin, operator as log_in};

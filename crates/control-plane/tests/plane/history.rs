@@ -26,7 +26,7 @@ async fn timeline_names_actor_of_each_change() {
     let world = World::start(dir.path()).await;
     let operator = first_admin(&world).await;
     let _agent = agent(&world, &world.token(), 1);
-    let agent_uid = testkit::obedient::uid(1).to_string();
+    let agent_uid = testkit::sim_agent::uid(1).to_string();
     let path = format!("/agents/{agent_uid}");
     operator.poll_until("the agent", &path, |response| response["state"] == "connected").await;
     let id = create_assignment(&operator).await;

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use testkit::obedient::uid;
+use testkit::sim_agent::uid;
 use testkit::{Operator, SimAgent};
 
 use crate::configs::{assign, file, fleet, path_of, until_config_state};

@@ -2,8 +2,7 @@
 //! configuration.
 
 use serde_json::{Value, json};
-
-use testkit::obedient::uid;
+use testkit::sim_agent::uid;
 
 use crate::configs::{GOOD, config, file, fleet, path_of};
 use crate::fleet::first_admin;

@@ -20,7 +20,7 @@ async fn create_resources(world: &World, operator: &Operator) -> Vec<(&'static s
         ("/assignments/{id}", format!("/assignments/{assignment}")),
         ("/configs/{name}", "/configs/web".to_owned()),
         ("/users/{name}", "/users/ann".to_owned()),
-        ("/agents/{uid}", format!("/agents/{}", testkit::obedient::uid(1))),
+        ("/agents/{uid}", format!("/agents/{}", testkit::sim_agent::uid(1))),
         ("{id}", "1".to_owned()),
     ]
 }
@@ -93,7 +93,7 @@ async fn labels_and_revisions_change_only_with_a_matching_etag() {
         let request = client.request(method, url(path)).bearer_auth(&token).header("if-match", tag);
         request.json(&body).send().await.unwrap()
     };
-    let labels = format!("/agents/{}/labels", testkit::obedient::uid(1));
+    let labels = format!("/agents/{}/labels", testkit::sim_agent::uid(1));
     let empty = tag(&labels).await;
     let response = send(Method::PUT, &labels, &empty, json!({ "labels": { "a": "1" } })).await;
     assert_eq!(response.status(), StatusCode::OK);

@@ -6,10 +6,9 @@ use model::assignment::{Desired, DesiredSource};
 use model::{AssignmentId, Attributes, Slot};
 use opamp_proto::wire::AgentConfigMap;
 
-use super::Plan;
 use super::compose::Composition;
-use super::placed::ConfigTracker;
 use super::stack::Stack;
+use super::{ConfigTracker, Plan};
 use crate::opamp::LiveAgent;
 
 /// Renders what the agent would get if the assignment's rollout released it now.

@@ -11,10 +11,9 @@ use opamp_proto::server::OfferState;
 use opamp_server::StatusReport;
 
 use super::offers::Tracked;
-use super::placed::ConfigTracker;
 use super::plan::Plan;
 use super::stack::Stack;
-use super::{AgentUpdate, Configs};
+use super::{AgentUpdate, ConfigTracker, Configs};
 use crate::opamp::LiveAgent;
 
 impl Configs {
@@ -325,7 +324,7 @@ fn already_applied(agent: &LiveAgent, placed: &mut ConfigTracker) -> bool {
 /// Whether a report carries an effective configuration from after the offer was sent. Earlier ones say nothing about
 /// the offer.
 fn runs_offer(agent: &LiveAgent, report: &StatusReport<'_>) -> bool {
-    use OfferState as O;
+    use opamp_proto::server::OfferState as O;
     let was_sent = |state| matches!(state, O::Sent { .. } | O::Settled { .. });
     report.raw(Part::EffectiveConfig).is_some()
         && agent.read(|session| session.offered().is_some_and(|(_, state)| was_sent(state)))

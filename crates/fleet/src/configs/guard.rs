@@ -18,13 +18,12 @@ use opamp_proto::Part;
 use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
 use opamp_server::StatusReport;
-
-use super::placed::{ConfigTracker, sanitize_text};
-use super::stack::Stack;
-use super::{Configs, Plan};
-use crate::opamp::LiveAgent;
-
 pub(super) use pods::Pods;
+
+use super::config_tracker::sanitize_text;
+use super::stack::Stack;
+use super::{ConfigTracker, Configs, Plan};
+use crate::opamp::LiveAgent;
 
 const AWAITING_REPORT: &str = "waiting for the Bridge to report its current resources";
 const SAVING: &str = "saving the Bridge's resources for a rollback";

@@ -15,8 +15,7 @@ use opamp_proto::server::{ConnectionOffer, PackagesOffer};
 use opamp_proto::wire::AgentCapabilities as Bit;
 use opamp_server::StatusReport;
 
-use super::placed::ConfigTracker;
-use super::{AgentUpdate, Configs, Plan};
+use super::{AgentUpdate, ConfigTracker, Configs, Plan};
 use crate::opamp::{LiveAgent, OfferedCredential};
 
 /// Offer state of an agent that has such an assignment or a credential, or that reported a status for either.

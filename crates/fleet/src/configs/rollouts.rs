@@ -2,10 +2,10 @@
 //! durable before its offers are sent, so after a crash exactly the same agents are offered the same revision.
 
 mod candidates;
-mod compare;
 mod coverage;
 mod departures;
-mod meet;
+mod drift;
+mod lifecycle;
 mod release;
 mod rollback;
 mod sequence;
@@ -28,6 +28,7 @@ use model::{
 };
 use opamp_proto::InstanceUid;
 use opamp_server::Server;
+pub(crate) use release::{Prepare, Prepared};
 use server_base::clock;
 use server_base::events::Hub;
 use steps::{audit_entry, describe, finish};
@@ -37,8 +38,6 @@ use store::{AssignmentChange, Store, StoreError};
 use super::live::late_grant;
 use super::{AgentUpdate, AgentUpdates, Configs, Plan};
 use crate::opamp::Endpoint;
-
-pub(crate) use release::{Prepare, Prepared};
 
 /// Debounce interval for agent changes.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(200);

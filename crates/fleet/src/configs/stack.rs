@@ -319,7 +319,7 @@ impl Stack {
         (state, reason): &(ConfigState, String),
         whole: Option<ApplyStatus>,
     ) -> Tracked {
-        use ConfigState as S;
+        use model::ConfigState as S;
         let standing = Self::standing(part, whole);
         let is_done = standing == Some(ApplyStatus::Applied);
         let (state, reason) = match (&part.refusal, part.desired) {

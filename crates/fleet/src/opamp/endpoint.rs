@@ -21,11 +21,9 @@ use server_base::events::Hub;
 use server_base::http::client_address::TrustedProxies;
 use store::{AgentWrite, EnrolOutcome, Enrolment, Mark, SessionStart, Store, StoreError};
 
-use super::Origin;
-use super::outgoing::WriteQueue;
-use super::scrub;
 use super::state::AgentState;
-use super::watched::MessageCaptures;
+use super::write_queue::WriteQueue;
+use super::{MessageCaptures, Origin, scrub};
 use crate::components::Components;
 use crate::configs::Configs;
 use crate::custom_messages::{self, CustomMessages};

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::endpoint::Endpoint;
-use super::outgoing::{FULL_BATCH, WriteQueue, merge};
+use super::write_queue::{FULL_BATCH, WriteQueue, merge};
 use crate::peers::{Notice, Uid};
 
 /// Maximum retry delay while the store is failing.

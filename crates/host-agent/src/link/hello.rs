@@ -6,10 +6,9 @@ use std::time::Duration;
 use host_proto::message::{AgentBuild, Foreign, Hello, Identity as HelloIdentity, ProtocolVersion};
 use tokio::sync::watch;
 
-use crate::clock;
 use crate::handles::Snapshot;
-use crate::machine;
 use crate::options::Options;
+use crate::{clock, machine};
 
 /// How long to wait for the first observation. The server requires `hello` within five seconds.
 const FIRST_OBSERVATION_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -35,7 +34,10 @@ impl Machine {
         let options = self.options.clone();
         let used_subnets = snapshot.actual.as_ref().and_then(|actual| actual.used_subnets.known().cloned());
         let gathered = tokio::task::spawn_blocking(move || {
-            (machine::facts(&options, docker), used_subnets.unwrap_or_else(host_drivers::blocks::of_machine))
+            (
+                machine::facts(&options, docker),
+                used_subnets.unwrap_or_else(host_drivers::used_subnets::of_machine),
+            )
         });
         let (facts, blocks) = gathered.await.unwrap_or_default();
         let known = snapshot.replicas.is_some() && !snapshot.in_progress;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use host_drivers::docker::events::{self, Hint};
 use host_drivers::docker::{Engine, EngineInfo, EngineOptions, FileDirs, ObserveRequest, Observer};
+use host_drivers::drivers::Drivers;
 use host_drivers::files::Files;
-use host_drivers::hands::Drivers;
 use host_drivers::uploads::Uploads;
 use host_proto::DesiredState;
 use host_proto::id::HostId;

@@ -15,8 +15,8 @@ use host_proto::id::ReplicaId;
 use reconcile::images::pull_name;
 use reconcile::{Action, StepError};
 
+use super::errors::{classify, refused, status_of, with_timeout};
 use super::spec::{self, Request};
-use super::trouble::{classify, refused, status_of, with_timeout};
 use super::{Engine, labels, network};
 
 /// Timeout for creating or removing an object.
@@ -118,7 +118,7 @@ impl Engine {
             Some(image) => image,
             // It was pulled since the last observation.
             None => self.find_image(&spec.image).await.ok_or_else(|| {
-                super::trouble::retryable(format!("image {} not found on this host", spec.image.reference))
+                super::errors::retryable(format!("image {} not found on this host", spec.image.reference))
             })?,
         };
         let Request { mut body, extra_networks: more } =
@@ -213,7 +213,7 @@ async fn ignore_errors(
         Ok(Err(error)) if is_harmless(&error) => Ok(()),
         Ok(Err(error)) => Err(classify(operation, error)),
         Err(_) => {
-            Err(super::trouble::retryable(format!("{operation}: timed out after {} s", limit.as_secs())))
+            Err(super::errors::retryable(format!("{operation}: timed out after {} s", limit.as_secs())))
         }
     }
 }

@@ -14,7 +14,7 @@ use bollard::query_parameters::EventsOptions;
 use futures_util::TryStreamExt as _;
 use reconcile::StepError;
 
-use super::trouble::with_timeout;
+use super::errors::with_timeout;
 use super::{Engine, labels};
 
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker};
 use host_proto::message::DockerFacts;
 use reconcile::{StepError, StepErrorKind};
 
-use super::trouble::with_timeout;
+use super::errors::with_timeout;
 use super::{Engine, EngineOptions};
 
 /// Timeout for `/version` and `/info`.
@@ -122,7 +122,7 @@ impl Engine {
     pub async fn connect(options: EngineOptions) -> Result<Self, StepError> {
         let socket = options.socket.to_string_lossy().into_owned();
         let docker = Docker::connect_with_unix(&socket, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION)
-            .map_err(|error| super::trouble::classify("connect", error))?;
+            .map_err(|error| super::errors::classify("connect", error))?;
         // Every engine answers this request without a version in the path.
         let version = with_timeout(INFO_TIMEOUT, "version", docker.version()).await?;
         let newest = version.api_version.unwrap_or_default();

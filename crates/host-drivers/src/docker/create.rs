@@ -8,7 +8,7 @@ use host_proto::DesiredState;
 use host_proto::desired::{MountSource, ReplicaSpec, Volume, is_sha256};
 use reconcile::StepError;
 
-use super::trouble::{refused, with_timeout};
+use super::errors::{refused, with_timeout};
 use super::{ApiVersion, Engine, spec};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -19,7 +19,7 @@ use nix::unistd::Pid;
 use reconcile::StepError;
 use tokio::io::AsyncWrite;
 
-use super::trouble::{retryable, with_timeout};
+use super::errors::{retryable, with_timeout};
 use super::{ApiVersion, Engine, spec};
 
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -10,7 +10,7 @@ use host_proto::inventory::{ComposeService, ForeignContainer};
 use reconcile::StepError;
 use reconcile::takeover::NO_RESTART;
 
-use super::trouble::{refused, with_timeout};
+use super::errors::{refused, with_timeout};
 use super::{Engine, list};
 
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -9,7 +9,7 @@ use host_proto::report::HealthState;
 use reconcile::{Container, ContainerState, Details, StepError};
 
 use super::Engine;
-use super::trouble::with_timeout;
+use super::errors::with_timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of log lines reported for a failed container.

@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use host_proto::id::ReplicaId;
 use reconcile::{StepError, StepErrorKind};
 
-use super::trouble::{classify, with_timeout};
+use super::errors::{classify, with_timeout};
 use super::{Engine, labels, list};
 
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bollard::container::LogOutput;
 use bollard::errors::Error;
 use bollard::query_parameters::LogsOptions;
+pub use follow::{Followed, Follower};
 use futures_util::{Stream, StreamExt};
 use host_proto::id::ReplicaId;
 use host_proto::limits::MAX_LOG_QUERY_LINES;
@@ -18,9 +19,7 @@ use host_proto::message::{Direction, LogLine, LogStream, LogsQuery};
 use reconcile::StepError;
 
 use super::Engine;
-use super::trouble::{classify, retryable};
-
-pub use follow::{Followed, Follower};
+use super::errors::{classify, retryable};
 
 /// Timeout for a query. A filter may have to read the whole log.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);

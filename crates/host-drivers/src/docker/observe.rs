@@ -16,7 +16,7 @@ use host_proto::report::HealthState;
 use reconcile::images::pull_name;
 use reconcile::{Actual, Container, ContainerState, Details, EngineObjects, Observed, StepError};
 
-use super::trouble::with_timeout;
+use super::errors::with_timeout;
 use super::{Engine, foreign, labels, list};
 
 /// Timeout for list calls. It is generous, because an engine under load responds slowly.
@@ -228,7 +228,7 @@ async fn networks(engine: &Engine, cached: Option<Networks>) -> Result<Networks,
         Some((name, labels))
     });
     let listed = list::partition(engine.host(), labels::NETWORK, named.collect::<Vec<_>>());
-    Ok((listed, crate::blocks::all(blocks)))
+    Ok((listed, crate::used_subnets::all(blocks)))
 }
 
 /// Returns the cached volumes, or lists them.

@@ -7,8 +7,8 @@ use host_proto::report::ResolvedImage;
 use reconcile::images::Reference;
 
 use super::connect::versioned;
+use super::errors::with_timeout;
 use super::pull::INSPECT_TIMEOUT;
-use super::trouble::with_timeout;
 use super::{ApiVersion, Engine};
 
 impl Engine {

@@ -12,7 +12,7 @@ use host_proto::task::BUILT_IN_REGISTRY;
 use reconcile::StepError;
 use reconcile::images::{Reference, pull_name};
 
-use super::trouble::{classify, retryable, status_of, with_timeout};
+use super::errors::{classify, retryable, status_of, with_timeout};
 use super::{Engine, credential_helper};
 
 pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -124,7 +124,10 @@ impl Engine {
                     }
                     Ok(None) => return Ok(()),
                     Err(_) => {
-                        return Err(retryable(format!("pull: no progress for {} s", STALL_TIMEOUT.as_secs())));
+                        return Err(retryable(format!(
+                            "pull: no progress for {} s",
+                            STALL_TIMEOUT.as_secs()
+                        )));
                     }
                 }
             }

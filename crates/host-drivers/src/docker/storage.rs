@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
-use super::trouble::{classify, retryable, status_of, with_timeout};
+use super::errors::{classify, retryable, status_of, with_timeout};
 use super::{Engine, timestamp};
 
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);

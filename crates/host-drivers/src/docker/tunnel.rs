@@ -11,8 +11,8 @@ use reconcile::StepError;
 use tokio::net::TcpStream;
 
 use super::Engine;
+use super::errors::{retryable, with_timeout};
 use super::exec::is_in_container;
-use super::trouble::{retryable, with_timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -9,7 +9,7 @@ use bollard::models::ContainerSummary;
 use bollard::query_parameters::{ListContainersOptions, StartContainerOptions, StopContainerOptions};
 use reconcile::{Container, ContainerState, StepError};
 
-use super::trouble::{retryable, with_timeout};
+use super::errors::{retryable, with_timeout};
 use super::{Engine, labels};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

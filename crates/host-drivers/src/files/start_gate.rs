@@ -7,7 +7,7 @@ use bollard::models::{Mount, MountType};
 use host_proto::desired::ReplicaSpec;
 use reconcile::StepError;
 
-use super::{Files, io_error, memory};
+use super::{Files, io_error, tmpfs as memory};
 use crate::docker::FileDirs;
 
 fn path(dirs: &FileDirs, spec: &ReplicaSpec) -> PathBuf {

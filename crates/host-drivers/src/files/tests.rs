@@ -144,13 +144,13 @@ fn concurrent_callers_mount_only_one_tmpfs() {
             for _ in 0..8 {
                 scope.spawn(|| {
                     barrier.wait();
-                    memory::ensure(dir.path()).unwrap();
+                    super::tmpfs::ensure(dir.path()).unwrap();
                 });
             }
         });
         let mounted = mounts();
         for _ in 0..mounted {
-            memory::release(dir.path()).unwrap();
+            super::release(dir.path()).unwrap();
         }
         assert_eq!((mounted, mounts()), (1, 0));
     }

@@ -15,9 +15,9 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::timeout;
 
 use super::ListenerState;
-use super::door::RouteSocket;
-use super::lives::SessionGuard;
 use super::relay::BUFFER;
+use super::sessions::SessionGuard;
+use super::udp_socket::RouteSocket;
 
 /// Idle timeout of a session.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

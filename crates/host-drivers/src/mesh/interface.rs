@@ -64,7 +64,7 @@ impl Interface {
             io::ErrorKind::AddrInUse => io::Error::other(format!("UDP port {PORT}: {error}")),
             _ => error,
         })?;
-        let used_subnets = crate::blocks::of_machine();
+        let used_subnets = crate::used_subnets::of_machine();
         // Taking an address of the host's own network could cut it off from its gateway.
         if let Some(other) = Subnet::new(address, 32).ok().and_then(|it| conflict(&used_subnets, it)) {
             return Err(io::Error::other(format!(

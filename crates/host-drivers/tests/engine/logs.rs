@@ -7,7 +7,7 @@ use host_proto::message::{Direction, LogLine, LogStream, LogsQuery};
 use serde_json::json;
 use testkit::until_async;
 
-use crate::world::TestHost;
+use crate::test_host::TestHost;
 
 pub(crate) fn query(limit: u32) -> LogsQuery {
     LogsQuery {

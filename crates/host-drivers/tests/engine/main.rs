@@ -2,6 +2,6 @@
 //! image `bb:1` (busybox). tests/lab/test_drivers.py runs them on a lab host for each engine.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
-mod life;
+mod lifecycle;
 mod logs;
-mod world;
+mod test_host;

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use super::backoff::Backoff;
 use super::outbox::Outbox;
-use super::pause::{self, DisconnectHints, RetryDecision};
-use super::{Event, Failure, Input, OfflineCause, Output, TokenChoice};
+use super::reconnect::{DisconnectHints, RetryDecision};
+use super::{Event, Failure, Input, OfflineCause, Output, TokenChoice, reconnect as pause};
 use crate::frame::Frame;
 use crate::generation::StateVersion;
 use crate::limits::STABLE_AFTER;

@@ -74,7 +74,8 @@ fn inject_faults(world: &mut World, faults: &[Fault]) {
             Fault::ReplayState => {
                 let epoch = world.control.store.version.epoch.clone();
                 let state = Box::new(host_proto::DesiredState::empty(epoch, 1));
-                let frame = host_proto::Frame::notification(host_proto::ToAgent::DesiredState(state));
+                let frame =
+                    host_proto::Frame::notification(host_proto::message::ToAgent::DesiredState(state));
                 world.inject(0, false, &frame.encode().unwrap());
             }
         }

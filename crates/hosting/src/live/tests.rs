@@ -3,7 +3,7 @@
 use model::hosting::Phase;
 use scheduler::failover::Stage;
 
-use super::known::tests::report;
+use super::tracker::tests::report;
 use super::*;
 
 #[test]

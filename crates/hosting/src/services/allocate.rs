@@ -13,7 +13,7 @@ use model::hosting::{
 use model::service::{JoinedNetwork, NetworkSpec};
 use scheduler::address::free_aliasable_ip;
 use scheduler::blocks::{existing_network, subnet_conflict};
-use scheduler::left::{Leftover, find_leftover};
+use scheduler::leftover::{Leftover, find_leftover};
 use scheduler::place::undefined_reference;
 use scheduler::{Change, HostView, stable};
 use store::{ProjectWrite, StoreError};

@@ -4,6 +4,7 @@
 mod addresses;
 mod binds;
 mod canary;
+mod capacity;
 mod completion;
 mod credentials;
 mod deletions;
@@ -11,11 +12,10 @@ mod domains;
 mod host_access;
 mod lifecycle;
 mod namespaces;
-mod outline;
 mod plan;
+mod planner;
 mod ports;
 mod rollback;
-mod room;
 mod size;
 mod source;
 mod storage;
@@ -31,6 +31,8 @@ use host_proto::id::{FileId, ProjectId, ReleaseId, ServiceId};
 use model::UnixMillis;
 use model::hosting::{Deployment, FileKind, FileVersion, Project, ProjectSnapshot, Release, Service};
 use model::service::{MountSource, ServiceSpec, bind};
+pub(crate) use model::states::ServiceChange as Change;
+pub(crate) use planner::{DeploymentPlan, ServicePlan};
 use scheduler::hash::container_hash;
 use server_base::clock;
 use store::hosting::project_sources::NewSource;
@@ -39,8 +41,6 @@ use store::{AuditEntry, Expected, NewDeployment, StoreError};
 use super::Services;
 use super::allocate::{random, unsigned};
 use super::files::{Content, FileError, MAX_FILE};
-
-pub(crate) use outline::{Change, DeploymentPlan, ServicePlan};
 
 /// Reasons why a deployment cannot start.
 #[derive(Debug, thiserror::Error)]

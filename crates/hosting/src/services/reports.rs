@@ -11,7 +11,7 @@ use server_base::clock;
 use store::{LogBudget, StoreError, TimedReport};
 
 use crate::live::DepartingReplicas;
-use crate::live::known::AssignedReplicas;
+use crate::live::tracker::AssignedReplicas;
 use crate::services::Services;
 
 /// Maximum number of alerts kept per host.

@@ -12,8 +12,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::agents::resolve_uid;
 use super::consent::confirm_changes_as;
-use super::reach;
 use super::rollout::duration;
+use super::selection as reach;
 use crate::cli::{AgentTargets, AgentsForget, AgentsRestart, AgentsSend, AgentsShow, Format, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};

@@ -4,7 +4,7 @@ use api::agents::{AgentConfig, AgentDetail, AgentPage, AgentQuery, AgentSummary,
 use api::{Client, ClientError};
 
 use super::configs::ensure_config_exists;
-use super::{agent_commands, history, labels, reach, runtime};
+use super::{agent_commands, history, labels, runtime, selection as reach};
 use crate::cli::{AgentsArgs, AgentsList, AgentsShow, AgentsVerb, Global};
 use crate::context::client;
 use crate::failure::{Failure, Kind};

@@ -11,8 +11,8 @@ use model::assignment::slot::LAYER_PREFIX;
 
 use super::assign::TargetRevision;
 use super::configs::ensure_config_exists;
-use super::reach::{self, selector_text};
-use super::{assign, impact, rollout, runtime, steer};
+use super::selection::selector_text;
+use super::{assign, impact, rollout, rollout_control as steer, runtime, selection as reach};
 use crate::cli::{
     AssignmentsAgents, AssignmentsArgs, AssignmentsList, AssignmentsPreview, AssignmentsShow,
     AssignmentsVerb, Global, Target,

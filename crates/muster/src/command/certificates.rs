@@ -6,7 +6,7 @@ use super::agent_commands::{cell, read_limited, resolve};
 use super::agents::resolve_uid;
 use super::consent::{confirm_changes, confirm_changes_as};
 use super::rollout::duration;
-use super::{reach, runtime};
+use super::{runtime, selection as reach};
 use crate::cli::certificates::{
     CertificatesArgs, CertificatesVerb as Verb, Common, Decision, PolicyArgs, RuleArgs,
 };

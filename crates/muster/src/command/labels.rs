@@ -8,9 +8,8 @@ use api::labels::LabelChange;
 
 use super::agents::{fetch_all_agents, resolve_uid};
 use super::consent::{confirm_changes, confirm_changes_as};
-use super::impact;
-use super::reach::{self, selector_text};
-use super::runtime;
+use super::selection::selector_text;
+use super::{impact, runtime, selection as reach};
 use crate::cli::{
     AgentsLabel, AgentsOverride, AgentsUnset, Global, LabelsApply, LabelsArgs, LabelsList, LabelsVerb,
 };

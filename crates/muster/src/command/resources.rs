@@ -4,7 +4,7 @@ use api::Client;
 use api::assignments::{AssignmentQuery, AssignmentStatus};
 
 use super::assign::{self, TargetRevision};
-use super::{reach, rollout};
+use super::{rollout, selection as reach};
 use crate::cli::{AssignmentsCreate, Global, RolloutArgs, RolloutOptions, Target};
 use crate::context::client;
 use crate::failure::Failure;

@@ -12,7 +12,7 @@ use opamp_client::{Client, Event, FileStorage, RemoteConfig, Storage};
 use opamp_proto::agent::Saved;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 
-use super::breath;
+use super::demo_health as breath;
 
 /// Interval between health reports.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(10);

@@ -12,7 +12,7 @@ use host_agent::{Identity, JoinOptions};
 use host_proto::Secret;
 use host_proto::join::{CONNECT_PATH, TrustAnchor};
 
-use super::door::TlsProxy;
+use super::tls_proxy::TlsProxy;
 use crate::command::agent::{engine_socket, with_netd};
 use crate::output;
 

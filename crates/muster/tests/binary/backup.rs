@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use opamp_proto::wire::{AgentToServer, ComponentHealth};
 use serde_json::Value;
 use testkit::Operator;
-use testkit::obedient::uid;
 use testkit::raw::Connection;
+use testkit::sim_agent::uid;
 
 use crate::process::{Sandbox, text};
 

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
 
 mod access;
+mod assignments;
 mod backup;
 mod bench;
 mod cli;
@@ -22,5 +23,4 @@ mod postgres;
 mod process;
 mod rollout;
 mod secrets;
-mod steering;
 mod store_failure;

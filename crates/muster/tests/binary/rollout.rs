@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
-use testkit::obedient::FAILURE;
+use testkit::sim_agent::FAILURE;
 use testkit::{Operator, SimAgent};
 
 use crate::process::{Sandbox, Server};

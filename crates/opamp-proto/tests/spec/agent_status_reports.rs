@@ -211,7 +211,7 @@ fn components_6_c24_the_hash_of_components_does_not_depend_on_the_order_of_metad
 #[test]
 fn cap_3_cap_7_cap_1_capabilities_are_in_every_message_with_reports_status_and_no_unknown_bit() {
     let mut agent = Agent::online(Settings {
-        capabilities: opamp_proto::AgentCapabilities::from_bits(1 << 40),
+        capabilities: opamp_proto::capabilities::AgentCapabilities::from_bits(1 << 40),
         ..settings(Transport::Http)
     });
     for _ in 0..3 {

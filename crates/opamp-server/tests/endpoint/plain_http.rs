@@ -188,7 +188,7 @@ async fn uid_9_and_uid_11_an_agent_that_wants_an_instance_uid_gets_one_and_keeps
 #[tokio::test]
 async fn scap_1_and_scap_5_a_new_instance_uid_comes_with_defined_bits_and_accepts_status() {
     let mut settings = opamp_server::Settings::default();
-    settings.session.capabilities = opamp_proto::ServerCapabilities::from_bits(1 << 50 | 2);
+    settings.session.capabilities = opamp_proto::capabilities::ServerCapabilities::from_bits(1 << 50 | 2);
     let fixture = Fixture::with(settings).await;
     let mut connection = Connection::to(fixture.address).await;
     for number in [1, 0] {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use host_proto::desired::{Action, AddressMatch, Chain, FirewallRule, PortRange, Protocol};
 
-use super::block::Cidr;
+use super::Cidr;
 use super::ruleset::{Chains, REJECT, Zone};
 
 /// Maximum comment length in bytes. nftables allows 128, including the terminator.

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use host_proto::desired::{DesiredRun, DesiredState, ReplicaSpec};
 use host_proto::mesh::{INTERFACE, Mesh};
 
-use super::block::Subnet;
+use super::Subnet;
 use super::ruleset::Zone;
 
 /// The mesh chains by name; none for a host without peers.

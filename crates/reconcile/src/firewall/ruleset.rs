@@ -8,7 +8,7 @@ use host_proto::id::NetworkId;
 use host_proto::mesh::INTERFACE;
 use sha2::{Digest, Sha256};
 
-use super::block::Subnet;
+use super::Subnet;
 use super::ports::{self, PublishedPort};
 
 /// Family and name of the table that holds all of Muster's rules.

@@ -9,7 +9,7 @@ use host_proto::desired::{DnsPolicy, DnsRecord, DnsValue, RecordType};
 use host_proto::id::NetworkId;
 use model::hosting::{Address, Phase, ProjectSnapshot, Replica};
 
-use crate::judge::takes_traffic;
+use crate::readiness::takes_traffic;
 
 pub(super) fn add(project: &ProjectSnapshot, running: &[&Replica], records: &mut Vec<DnsRecord>) {
     add_with(project, running, |it| Some((it.ip, it.network_id.clone())), records);

@@ -9,7 +9,7 @@ use model::hosting::{Host, Phase, ProjectSnapshot, Release, Replica, Service};
 use model::service::{Port, Protocol};
 
 use crate::hash::route_id;
-use crate::judge::takes_traffic;
+use crate::readiness::takes_traffic;
 use crate::world::Routes;
 
 /// Returns the route ID of a service's port.

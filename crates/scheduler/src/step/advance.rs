@@ -10,7 +10,7 @@ use super::{
 };
 use crate::adoption::{self, Progress};
 use crate::canary::{self, Canary};
-use crate::judge::{Verdict, evaluate, evaluate_prepared};
+use crate::readiness::{Verdict, evaluate, evaluate_prepared};
 use crate::world::Presence;
 
 impl ServiceContext<'_> {

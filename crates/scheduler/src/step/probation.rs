@@ -5,7 +5,7 @@ use host_proto::id::ServiceId;
 use model::UnixMillis;
 use model::hosting::{DeploymentState, Phase, ProjectSnapshot, Replica};
 
-use crate::judge::{PROBATION_MS, Verdict, judge_with_uptime};
+use crate::readiness::{PROBATION_MS, Verdict, judge_with_uptime};
 
 /// `Ready` unless the running deployment updates this service and no new replica has passed yet.
 pub(super) fn verdict(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Verdict {

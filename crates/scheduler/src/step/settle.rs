@@ -14,7 +14,7 @@ use model::hosting::{
 use model::service::Port;
 
 use super::{Change, Failures, Step, probation};
-use crate::judge::{GIVE_UP_MS, takes_traffic};
+use crate::readiness::{GIVE_UP_MS, takes_traffic};
 use crate::world::{HostView, Presence, age_ms, offline_host};
 
 /// Maximum wait for a host to confirm its routes, once everything else is ready.

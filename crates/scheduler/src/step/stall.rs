@@ -8,7 +8,7 @@ use model::hosting::{DeploymentItem, DeploymentState, ItemOutcome, Phase, Projec
 
 use super::{Change, Step, settle};
 use crate::adoption::{self, Progress};
-use crate::judge::{MIN_DEADLINE_MS, deadline_ms};
+use crate::readiness::{MIN_DEADLINE_MS, deadline_ms};
 use crate::world::{HostView, Presence};
 
 impl Step {

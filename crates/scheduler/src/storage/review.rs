@@ -8,11 +8,11 @@ use model::hosting::{Adoption, ProjectSnapshot, Release, Service, VolumePlacemen
 use model::service::{Mount, MountSource, Scale, VolumeOrigin, bind};
 
 use super::{WritableMount, existing, holders, writes, written, written_on};
-use crate::anonymous;
 use crate::desired::engine_volume_name;
-use crate::left::{self, Leftover};
+use crate::leftover::Leftover;
 use crate::place::matches_placement;
 use crate::world::HostView;
+use crate::{anonymous, leftover as left};
 
 /// A service that a deployment changes.
 #[derive(Debug, Clone)]

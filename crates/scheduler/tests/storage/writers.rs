@@ -10,7 +10,7 @@ use model::hosting::Phase;
 use model::service::Order::{StartFirst, StopFirst};
 use model::service::VolumeSpec;
 use scheduler::storage::{rollback_conflict, wanted_order};
-use scheduler::{Change, HostWorld, anonymous, desired_state, left, step};
+use scheduler::{Change, HostWorld, anonymous, desired_state, leftover as left, step};
 
 use super::{NONE, neighbour, running, volume};
 use crate::Fleet;

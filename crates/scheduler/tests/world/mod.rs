@@ -5,8 +5,8 @@ pub(crate) mod canary;
 pub(crate) mod cluster;
 pub(crate) mod editor;
 mod engine;
+mod spec_builder;
 mod stable;
-mod wish;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -21,12 +21,11 @@ use model::hosting::{
     Address, Deployment, DeploymentId, DeploymentItem, DeploymentState, Host, HostMode, ItemOutcome,
     NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service,
 };
-
 use scheduler::{Change, HostSubnets, HostView, HostWorld, Presence, desired_state, step};
+pub(crate) use spec_builder::{SpecBuilder, spec};
+use spec_builder::{mount, network};
 
 use self::engine::Engine;
-pub(crate) use self::wish::{SpecBuilder, spec};
-use self::wish::{mount, network};
 
 /// How containers of an image behave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use opamp_proto::hash::sha256;
 use serde::{Deserialize, Serialize};
-use store::answers::actor_of;
+use store::idempotency::actor_of;
 use store::{Claim, KeyedRequest};
 
 use super::caller::Caller;

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use model::{AssignmentId, ConfigPlacement, RevisionId, Selector, Slot};
 use opamp_proto::{AgentCapabilities, InstanceUid};
 
-use super::placing::placement_from_row;
+use super::placements::placement_from_row;
 use super::select::Selected;
 use crate::cluster::Live;
 use crate::error::StoreError;

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use model::{AgentSummary, AssignmentId, ConfigState, ConnectionState, Scope, Selector, Slot};
-
 use opamp_proto::InstanceUid;
 
+use super::VersionCount;
 use super::cursor::Cursor;
-use super::figures::VersionCount;
 
 /// A query for a page of agents.
 #[derive(Debug, Clone, PartialEq)]

@@ -3,7 +3,7 @@
 use model::{ConfigPlacement, Slot};
 use opamp_proto::InstanceUid;
 
-use super::placing::placement_from_row;
+use super::placements::placement_from_row;
 use crate::error::StoreError;
 use crate::store::Store;
 use crate::writer::Durability;
@@ -29,7 +29,7 @@ impl Store {
             db.statements.select_place.get()?.prefetch(configs.map(|(uid, ..)| [uid.as_bytes()]))?;
             for (uid, slot, place) in &placements {
                 match (slot, place.assignment) {
-                    (Slot::Config, _) => super::placing::put_placement(db, *uid, place)?,
+                    (Slot::Config, _) => super::placements::put_placement(db, *uid, place)?,
                     (_, None) => {
                         let sql = "DELETE FROM agent_slot
                                    WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND slot = ?2";

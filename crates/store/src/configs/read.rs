@@ -2,7 +2,7 @@
 
 use model::{ConfigId, RevisionId, Slot};
 
-use super::noun::{ConfigPage, ConfigRow, HistoryRow, RevisionRow, StoredFile};
+use super::{ConfigPage, ConfigRow, HistoryRow, RevisionRow, StoredFile};
 use crate::error::StoreError;
 use crate::sql::{self, Connection, OptionalExtension, Row};
 use crate::value::{self, unsigned};

@@ -8,8 +8,8 @@ use model::{
 use opamp_proto::AgentCapabilities;
 use opamp_proto::wire::AgentCapabilities as Bit;
 use store::{
-    AgentQuery, AssignmentChange, ChangeOutcome, ConfigRow, Expected, Mark, Override, PreviewOutcome,
-    PreviewQuery, RevisionBase, StoreError,
+    AgentQuery, AssignmentChange, ChangeOutcome, ConfigRow, Expected, Mark, Override, PreviewQuery,
+    RevisionBase, StoreError,
 };
 
 use super::configs::revision;
@@ -263,7 +263,7 @@ async fn preview_reports_each_agents_outcome() {
     assert_eq!((preview.overridden, preview.outranked), (1, 0));
     let listed: Vec<_> =
         preview.agents.iter().map(|agent| (agent.uid.as_bytes()[15], agent.outcome)).collect();
-    use PreviewOutcome as O;
+    use store::PreviewOutcome as O;
     assert_eq!(
         listed,
         [

@@ -5,7 +5,6 @@
 
 mod accounts;
 mod agents;
-mod answers;
 mod api_tokens;
 mod assignments;
 mod audit;
@@ -15,6 +14,7 @@ mod configs;
 mod credentials;
 mod enrolment;
 mod hosts;
+mod idempotency;
 mod labels;
 mod lists;
 mod odd_text;

@@ -12,8 +12,8 @@ use model::document::yaml;
 use opamp_proto::InstanceUid;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, AgentToServer, RemoteConfigStatuses};
 use serde_json::{Value, json};
-use testkit::obedient::uid;
 use testkit::raw::Connection;
+use testkit::sim_agent::uid;
 
 use crate::world::{World, attribute};
 

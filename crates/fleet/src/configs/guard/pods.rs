@@ -10,8 +10,8 @@ use opamp_proto::server::ConfigOffer;
 use opamp_proto::wire::{self, Message as _};
 use opamp_server::StatusReport;
 
-use super::super::placed::sanitize_text;
 use super::{AWAITING_REPORT, Verdict, Withheld};
+use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::LiveAgent;
 
 const CANNOT_CLEAR: &str =
@@ -19,7 +19,7 @@ const CANNOT_CLEAR: &str =
 
 /// Pod state for a connected Bridge in either mode.
 #[derive(Debug, Default)]
-pub(in crate::configs) struct Pods {
+pub(crate) struct Pods {
     /// The resources whose pods are not all ready.
     unready: BTreeSet<String>,
     /// The value of `unready` before the current offer was sent, or else in the first report.

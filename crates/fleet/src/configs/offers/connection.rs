@@ -12,7 +12,7 @@ use opamp_proto::server::ConnectionOffer;
 use opamp_proto::wire::{self, AgentCapabilities as Bit, ConnectionSettingsStatuses as Statuses, Message};
 
 use super::{Common, Offers, Outcome};
-use crate::configs::placed::sanitize_text;
+use crate::configs::config_tracker::sanitize_text;
 use crate::configs::profile::{DEFAULT_HEARTBEAT, Profile};
 use crate::configs::{Plan, own_metrics};
 use crate::opamp::{LiveAgent, OfferedCredential};

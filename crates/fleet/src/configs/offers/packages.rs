@@ -13,7 +13,7 @@ use opamp_server::Transport;
 use super::{Common, Offers, Outcome};
 use crate::configs::Plan;
 use crate::configs::catalogue::platform;
-use crate::configs::placed::sanitize_text;
+use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::LiveAgent;
 
 /// Maximum number of package statuses stored per agent.

@@ -15,10 +15,10 @@ use store::{AssignmentChange, StoreError};
 use super::super::baselines::BaselineCandidate;
 use super::super::compose::is_baseless;
 use super::super::offers::installed_package;
-use super::super::placed::ConfigTracker;
 use super::super::{Configs, Plan};
 use super::Rollouts;
 use super::coverage::Effects;
+use crate::configs::ConfigTracker;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{Uid, route, wrap};
 

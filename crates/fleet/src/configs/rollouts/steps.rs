@@ -14,8 +14,8 @@ use store::{AssignmentChange, AuditEntry, StoreError};
 
 use super::super::Plan;
 use super::super::change::audit_json;
-use super::super::placed::sanitize_text;
 use super::Rollouts;
+use crate::configs::config_tracker::sanitize_text;
 
 /// Maximum number of agents listed by name in a message or audit entry.
 const MAX_NAMED_AGENTS: usize = 5;

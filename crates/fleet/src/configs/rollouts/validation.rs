@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use server_base::http::problem::ApiError;
 use tokio::sync::oneshot;
 
-use super::super::placed::sanitize_text;
 use super::super::{Configs, Plan, candidate};
 use super::Rollouts;
+use crate::configs::config_tracker::sanitize_text;
 use crate::opamp::{Endpoint, LiveAgent};
 use crate::peers::{TIMEOUT, Uid, route, wrap};
 

@@ -14,7 +14,7 @@ use server_base::http::request::{Parameters, PathPart};
 
 use super::configs::{find, load_revision};
 use super::drafts::run_blocking;
-use crate::configs::placed::sanitize_text;
+use crate::configs::config_tracker::sanitize_text;
 use crate::context::Context;
 use crate::telemetry::Window;
 

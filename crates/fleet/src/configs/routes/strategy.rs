@@ -110,7 +110,7 @@ pub(super) fn json(strategy: &Strategy) -> RolloutStrategy {
 }
 
 /// Like `json`, but fills in the defaults for a batch size of `percent`.
-pub(in crate::configs) fn in_effect(strategy: &Strategy, percent: u8) -> RolloutStrategy {
+pub(crate) fn in_effect(strategy: &Strategy, percent: u8) -> RolloutStrategy {
     let (first, later) = strategy.soaks(percent);
     json(&strategy.clone().over(&Strategy {
         soak_seconds: Some(first.as_secs()),

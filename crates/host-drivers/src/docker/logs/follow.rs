@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Filter, Frames, QUERY_TIMEOUT, frame};
 use crate::docker::Engine;
-use crate::docker::trouble::status_of;
+use crate::docker::errors::status_of;
 
 /// The log is read this often while the live stream is silent, in case it has stalled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::docker::EngineOptions;
 
 /// What a replica needs host access for, other than its mounts.
-pub(in crate::docker) fn needed_host_access(desired: &DesiredState, spec: &ReplicaSpec) -> Vec<String> {
+pub(crate) fn needed_host_access(desired: &DesiredState, spec: &ReplicaSpec) -> Vec<String> {
     let inherited = spec.joins.iter().filter(|(service, id)| {
         let target = desired.replicas.iter().find(|it| it.replica_id == **id);
         target.is_some_and(|it| it.host_access && spec.engine.inherits_host_access(service, &it.engine))

@@ -25,7 +25,7 @@ use crate::context::Context;
 const MAX_ZONES: usize = 100;
 const MAX_NAME_SERVERS: usize = 16;
 
-pub(in crate::domains) fn router() -> OpenApiRouter<Context> {
+pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new().routes(routes!(show, set, remove))
 }
 

@@ -412,7 +412,7 @@ fn shadowed_volume_problems(
     let project = &rows.project.name;
     let local = rows.volumes.iter().filter(|it| it.host_id == *host && !it.pending_deletion);
     let shadowed = local.filter_map(|it| {
-        let other = scheduler::left::from_other_host(project, &it.spec.name, leftover)?;
+        let other = scheduler::leftover::from_other_host(project, &it.spec.name, leftover)?;
         Some(format!(
             "volume {} of {project} was created empty; the data may be in {}, created when this machine \
              was a different host",

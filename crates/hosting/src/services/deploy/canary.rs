@@ -3,7 +3,7 @@
 
 use model::hosting::{ProjectSnapshot, Replica};
 use model::service::Order;
-use scheduler::judge::takes_traffic;
+use scheduler::readiness::takes_traffic;
 use store::StoreError;
 
 use super::{Change, DeploymentPlan, Services};

@@ -24,7 +24,7 @@ pub(super) fn replaces_running(
         Some(same) => same.spec.update.replaces_running,
         None => {
             next.spec.container.restart == Restart::UnlessCompleted
-                && world.replicas_of(&service.id).any(scheduler::judge::takes_traffic)
+                && world.replicas_of(&service.id).any(scheduler::readiness::takes_traffic)
         }
     }
 }

@@ -6,7 +6,7 @@ use model::service::image_update::Tracked;
 use model::service::{ANY_HOST, Scale, ServiceSpec};
 use server_base::clock;
 
-use super::outline::compare_releases;
+use super::planner::compare_releases;
 use super::rollback::service_plan;
 use super::{Change, DeployError, DeploymentPlan, Services, completion, new_release};
 
@@ -91,7 +91,7 @@ impl Services {
         let spec = ServiceSpec { scale, ..current.spec.clone() };
         let mut release = new_release(&service.id, spec, current.files.clone(), clock::now())?;
         release.container_hash.clone_from(&current.container_hash);
-        let change = super::outline::restore_missing_replicas(
+        let change = super::planner::restore_missing_replicas(
             &world,
             service,
             &release,

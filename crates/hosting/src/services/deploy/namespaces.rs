@@ -7,7 +7,7 @@ use host_proto::id::HostId;
 use model::hosting::ProjectSnapshot;
 use model::service::EngineOverrides;
 
-use super::outline::has_failed;
+use super::planner::has_failed;
 use super::{DeployError, Services};
 use crate::services::views::HostViewQuery;
 

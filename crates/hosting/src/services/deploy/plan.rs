@@ -3,7 +3,7 @@
 use api::services::{Plan, PlannedService};
 use api::uploads::DeployPlan;
 
-use super::outline::describe_update;
+use super::planner::describe_update;
 use super::{Change, DeploymentPlan, ServicePlan};
 
 impl DeploymentPlan {
@@ -64,7 +64,7 @@ fn details(planned: &ServicePlan) -> Vec<String> {
     if let Some(release) = planned.release.as_ref().filter(|_| planned.change != Change::Unchanged) {
         let spec = &release.spec;
         if planned.change == Change::New {
-            lines.extend(spec.domains.iter().map(|it| format!("domain {}", scheduler::words::domain(it))));
+            lines.extend(spec.domains.iter().map(|it| format!("domain {}", scheduler::describe::domain(it))));
         }
         lines.extend(super::binds::describe(&spec.container));
         lines.extend(planned.adopted.iter().cloned());

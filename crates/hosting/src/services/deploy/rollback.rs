@@ -6,7 +6,7 @@ use scheduler::storage::rollback_conflict;
 use server_base::clock;
 use store::{AuditEntry, Expected, ProjectWrite, StoreError};
 
-use super::outline::compare_releases;
+use super::planner::compare_releases;
 use super::{Change, DeployError, DeploymentPlan, ServicePlan, Services, new_release};
 
 /// Maximum attempts to plan a removal while the project changes concurrently.

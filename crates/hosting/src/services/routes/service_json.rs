@@ -7,7 +7,7 @@ use host_proto::id::HostId;
 use host_proto::report::ReplicaState;
 use model::hosting::{Phase, ProjectSnapshot, Replica, Service};
 use model::states::{ReplicaStatus, ServiceState};
-use scheduler::{Presence, words};
+use scheduler::{Presence, describe as words};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 
@@ -206,13 +206,14 @@ fn state(replica: &Replica, is_known: bool) -> ReplicaStatus {
 
 #[cfg(test)]
 mod tests {
-    use super::{HostPresence, service_state, state};
     use host_proto::id::{ReleaseId, ReplicaId, ServiceId};
     use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
     use model::UnixMillis;
     use model::hosting::{Phase, Replica};
     use model::states::ReplicaStatus::{Failed, Healthy, Running, Stranded};
     use scheduler::Presence;
+
+    use super::{HostPresence, service_state, state};
 
     fn replica(reported: ReplicaState, health: HealthState) -> Replica {
         let ids: (ReplicaId, ServiceId, ReleaseId) =

@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::response::Response;
 use model::Role;
 use model::hosting::{ProjectSnapshot, Release};
-use scheduler::words;
+use scheduler::describe as words;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;

@@ -8,9 +8,8 @@ use opamp_proto::InstanceUid;
 use super::released::{Gates, Incarnation, Released};
 use super::{APPLY_TIMEOUT, Coverage, Fault, FaultKind, Phase, Status, Step};
 use crate::assignment::delivery::{ControlGroup, Sample, Update, Verdict};
-use crate::assignment::standing::ApplyStatus;
 use crate::assignment::strategy::{DEFAULT_SOAK, Record};
-use crate::assignment::{ApprovalState, Assignment, Grant, Slot, Strategy};
+use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
 use crate::time::UnixMillis;
 
 /// Minimum number of graceful disconnects that can implicate a revision.

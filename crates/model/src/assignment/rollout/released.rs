@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use super::{APPLY_TIMEOUT, FaultKind, RESTART_LOOP};
-use crate::assignment::Grant;
 use crate::assignment::delivery::{Baseline, Verdict};
-use crate::assignment::standing::ApplyStatus;
+use crate::assignment::{ApplyStatus, Grant};
 use crate::time::UnixMillis;
 
 /// How long an agent may be disconnected after it applied the revision.

@@ -1,16 +1,16 @@
 //! Shared code for opening the streams of `muster exec` and `muster port-forward`.
 
-mod exec;
-mod port_forward;
+pub(crate) mod exec;
+pub(crate) mod port_forward;
 
 use api::client::OpenStream;
 use api::streams::StreamRequest;
 use api::{Client, ClientError};
+pub(crate) use exec::exec;
+pub(crate) use port_forward::port_forward;
 
 use crate::cli::streams::Target;
 use crate::failure::{Failure, Kind};
-pub(crate) use exec::exec;
-pub(crate) use port_forward::port_forward;
 
 /// Maximum payload size of one message to the server.
 const CHUNK_SIZE: usize = 32 << 10;

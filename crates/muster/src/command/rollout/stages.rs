@@ -14,7 +14,7 @@ fn duration(seconds: u64) -> String {
 }
 
 /// The fields that are set, in one line.
-pub(in crate::command) fn strategy(strategy: &RolloutStrategy) -> String {
+pub(crate) fn strategy(strategy: &RolloutStrategy) -> String {
     let RolloutStrategy { canary, stages, approval, failure_budget, on_failure, .. } = strategy;
     let percents =
         |stages: &Vec<u32>| stages.iter().map(|percent| format!("{percent}%")).collect::<Vec<_>>().join(" ");
@@ -33,7 +33,7 @@ pub(in crate::command) fn strategy(strategy: &RolloutStrategy) -> String {
 }
 
 /// The stage and strategy lines of a plan. Empty if the server does not report stages.
-pub(in crate::command) fn plan(sizes: &[u64], settings: &RolloutStrategy) -> String {
+pub(crate) fn plan(sizes: &[u64], settings: &RolloutStrategy) -> String {
     if sizes.is_empty() {
         return String::new();
     }
@@ -48,7 +48,7 @@ fn coverage_by_name(gates: &GateCoverage) -> [(&'static str, Option<u64>); 3] {
 
 /// How many agents each gate covers, after a line break. Empty if there are no agents or the server does not report
 /// coverage.
-pub(in crate::command) fn gates(gates: Option<&GateCoverage>, validation: &str) -> String {
+pub(crate) fn gates(gates: Option<&GateCoverage>, validation: &str) -> String {
     let Some(gates) = gates.filter(|gates| gates.agents > 0) else { return String::new() };
     let covered = coverage_by_name(gates).map(|(name, agents)| match agents {
         None => format!("{name} off"),
@@ -61,7 +61,7 @@ pub(in crate::command) fn gates(gates: Option<&GateCoverage>, validation: &str) 
 }
 
 /// Warns of each gate that is on and covers no agent.
-pub(in crate::command) fn warn_of_uncovered_gates(gates: &GateCoverage) {
+pub(crate) fn warn_of_uncovered_gates(gates: &GateCoverage) {
     let reasons = [
         "no healthy agent reports its health",
         "no healthy agent reports its components",
@@ -76,7 +76,7 @@ pub(in crate::command) fn warn_of_uncovered_gates(gates: &GateCoverage) {
 }
 
 /// What the current stage waits for, or what a rollback did.
-pub(in crate::command) fn stage(one: &AssignmentStatus) -> Option<String> {
+pub(crate) fn stage(one: &AssignmentStatus) -> Option<String> {
     let stage = &one.stage;
     if one.state.ends_with(" back") {
         let returned = pluralize(stage.reverted, "agent", "agents");

@@ -130,7 +130,7 @@ fn with_passwords(names: Vec<String>) -> Result<Vec<BasicAuthUser>, Failure> {
 }
 
 /// One secret for each description: from a prompt, or else from a line of standard input.
-pub(in crate::command::hosting) fn secrets(wanted: Vec<String>) -> Result<Vec<String>, Failure> {
+pub(crate) fn secrets(wanted: Vec<String>) -> Result<Vec<String>, Failure> {
     if wanted.is_empty() || io::stdin().is_terminal() {
         let ask = |description| rpassword::prompt_password(format!("Enter the {description}: "));
         return wanted

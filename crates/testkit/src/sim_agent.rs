@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use opamp_proto::InstanceUid;
+use opamp_proto::wire::any_value::Value;
 use opamp_proto::wire::{
     AgentCapabilities as Bit, AgentConfigFile, AgentConfigMap, AgentDescription, AgentToServer, AnyValue,
     ComponentHealth, EffectiveConfig, KeyValue, RemoteConfigStatus, RemoteConfigStatuses, ServerToAgent,
-    any_value::Value,
 };
 use tokio::task::JoinHandle;
 

@@ -3,7 +3,7 @@
 use host_proto::id::HostId;
 use model::hosting::{Phase, ProjectSnapshot, Release, Service};
 use model::service::Order;
-use scheduler::room::remaining_capacity;
+use scheduler::capacity::remaining_capacity;
 use scheduler::{HostView, Refusal, place};
 
 /// The hosts of a service's new replicas.

@@ -3,9 +3,8 @@
 
 use std::ops::Range;
 
-use super::Marks;
 use super::flow::{line_end, quoted};
-use super::names;
+use super::{Marks, names};
 
 pub(super) fn scan(text: &str, marks: &mut Marks<'_>) {
     pairs(text, marks);

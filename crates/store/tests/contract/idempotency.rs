@@ -1,7 +1,7 @@
 //! Idempotency keys: one request does the work, and duplicates wait or get its response.
 
 use model::{Role, UnixMillis};
-use store::answers::actor_of;
+use store::idempotency::actor_of;
 use store::{Claim, Expected, KeyedRequest};
 
 use super::accounts::user;

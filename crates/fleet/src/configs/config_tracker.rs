@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent_config::redact::{abbreviate, redact_message};
 use agent_config::secret::Scrubber;
-use model::assignment::standing::{apply_status, config_state};
+use model::assignment::apply_status::{apply_status, config_state};
 use model::assignment::{ApplyStatus, Desired, ReportedStatus, SlotContent};
 use model::name::is_invisible;
 use model::{

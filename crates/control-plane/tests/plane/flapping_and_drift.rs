@@ -155,7 +155,7 @@ async fn lists_report_outranked_agents_and_recent_failures() {
     let bad = assign("bad", "host.name in (host-1,host-2,host-3)", 5).await;
     let negated = assign("web", "host.name!=host-4", 1).await;
     let pin = json!({ "config": "web", "revision": 1 });
-    operator.call_ok("PUT", &format!("/agents/{}/config", testkit::obedient::uid(3)), pin).await;
+    operator.call_ok("PUT", &format!("/agents/{}/config", testkit::sim_agent::uid(3)), pin).await;
     operator.poll_until("the failures", "/overview", |body| body["config"]["failed"] == 2).await;
 
     // Agents 1 and 2 belong to the highest-priority assignment, 3 is pinned and counts for none, and 4 matches only the
@@ -172,7 +172,7 @@ async fn lists_report_outranked_agents_and_recent_failures() {
     }
     let failures =
         operator.poll_until("their cause", "/overview", |body| body["failures"][0]["agents"] == 2).await;
-    assert_eq!(failures["failures"][0]["error"], testkit::obedient::FAILURE);
+    assert_eq!(failures["failures"][0]["error"], testkit::sim_agent::FAILURE);
     assert_eq!(failures["failures"].as_array().unwrap().len(), 1);
 
     // Failures from before a restart are not recent, but the agents still count as failed.

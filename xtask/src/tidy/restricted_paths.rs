@@ -1,8 +1,8 @@
 //! Rust paths that some crates must not use. Clippy enforces the same rules where it can (a crate's `clippy.toml`), but
 //! it matches single functions rather than whole modules, so one is easily missed.
 
+use super::dependencies::PURE;
 use super::finding::Finding;
-use super::reach::PURE;
 use super::tree::{Kind, SourceFile, Tree};
 
 /// A path and the files that may use it.

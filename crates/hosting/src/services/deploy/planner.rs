@@ -10,17 +10,16 @@ use model::hosting::{
 use model::service::{Order, Scale, ServiceSpec, Spread};
 pub(crate) use model::states::ServiceChange as Change;
 use scheduler::blocks::split_network;
-use scheduler::left::{self, Leftover};
-use scheduler::{HostView, words};
+use scheduler::leftover::Leftover;
+use scheduler::{HostView, describe as words, leftover as left};
 use server_base::clock;
 use store::{ProjectWrite, StoreError};
 
 use super::size::{self, Growths};
 use super::{
-    DeployError, Files, Services, SuppliedFile, ValidatedDeployment, dependency_order, mounted_files,
-    new_project, new_release, new_service,
+    DeployError, Files, Services, SuppliedFile, ValidatedDeployment, addresses, capacity as room, completion,
+    dependency_order, mounted_files, new_project, new_release, new_service,
 };
-use super::{addresses, completion, room};
 use crate::services::views::{HostViewQuery, has_ports};
 
 /// The changes that a deployment would make.

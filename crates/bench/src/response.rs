@@ -112,8 +112,9 @@ fn take<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], ResponseError> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use opamp_proto::wire::{Message, ServerErrorResponseType, ServerToAgent};
+
+    use super::*;
 
     const UID: [u8; 16] = [7; 16];
 

@@ -8,7 +8,7 @@ use host_proto::report::HealthState;
 use reconcile::{Container, ContainerState, Item, StepErrorKind};
 use serde_json::json;
 
-use crate::world::TestHost;
+use crate::test_host::TestHost;
 
 fn is_running(container: &Container) -> bool {
     container.state == ContainerState::Running
