@@ -4,7 +4,7 @@ import protobuf from 'protobufjs';
 import WebSocket from 'ws';
 import { until } from './server.mjs';
 
-const schema = protobuf.loadSync(fileURLToPath(new URL('../../crates/opamp-proto/proto/opamp.proto', import.meta.url)));
+const schema = protobuf.loadSync(fileURLToPath(new URL('../../crates/opamp/opamp-proto/proto/opamp.proto', import.meta.url)));
 const AgentToServer = schema.lookupType('AgentToServer');
 const ServerToAgent = schema.lookupType('ServerToAgent');
 const BITS = schema.lookupEnum('AgentCapabilities').values;

@@ -1,8 +1,8 @@
 //! Agent configurations: any text can be validated, masked, rendered with secrets and compared with any report.
+
 #![no_main]
 
-use agent_config::{ConfigFile, ConfigFiles, check, drift};
-use agent_config::{redact, secret};
+use agent_config::{ConfigFile, ConfigFiles, check, drift, secret};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|texts: (&str, &str, bool)| {

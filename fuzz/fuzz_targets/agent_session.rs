@@ -1,5 +1,6 @@
 //! Fuzzes an agent session with arbitrary server messages, timing and connection failures. It must never panic or spin,
 //! and every message that it sends must satisfy the protocol's invariants.
+
 #![no_main]
 
 use std::time::Duration;
@@ -69,7 +70,11 @@ impl Driver {
         assert_eq!(message.capabilities & 1, 1);
         if let Some((number, bytes)) = &self.last {
             let retransmitted = bytes == data;
-            assert!(retransmitted || message.sequence_num == number + 1, "{} follows {number}", message.sequence_num);
+            assert!(
+                retransmitted || message.sequence_num == number + 1,
+                "{} follows {number}",
+                message.sequence_num
+            );
         }
         self.last = Some((message.sequence_num, data.to_vec()));
     }

@@ -1,5 +1,6 @@
 //! Compares the server's partial AgentToServer decoder with the generated one. Any input that the generated decoder
 //! accepts must decode to the same fields, including merged duplicates and unknown fields.
+
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,10 +1,11 @@
 //! `--blob-store`: any text parses to a location or an error, and a location round-trips through its text form.
+
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 
 // Only this file, because its crate would bring the whole server into the build.
-#[path = "../../crates/server-base/src/blobs/location.rs"]
+#[path = "../../crates/base/server-base/src/blobs/location.rs"]
 mod location;
 
 fuzz_target!(|text: &str| {

@@ -1,12 +1,13 @@
 //! Compose files: any two texts parse to a project or to diagnostics, and a project's service specs round-trip through
 //! JSON.
+
 #![no_main]
 
 use std::collections::BTreeMap;
 
 use compose::{Input, Severity, SourceFile};
+use hosting_model::service::ServiceSpec;
 use libfuzzer_sys::fuzz_target;
-use model::service::ServiceSpec;
 
 fuzz_target!(|texts: (&str, &str)| {
     let (first, second) = texts;

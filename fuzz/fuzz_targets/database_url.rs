@@ -1,4 +1,5 @@
 //! PostgreSQL URLs: any text is a URL or an error, and the redacted form does not depend on the password.
+
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,6 @@
 //! DNS queries from containers: for any packet, a response carries the query's ID, has the QR bit set and fits the
 //! transport's size limit.
+
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,5 +1,6 @@
 //! The WebSocket message header: parsing never panics, and an accepted payload starts with a zero varint of at most 10
 //! bytes.
+
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,6 +1,7 @@
 //! Fuzzes both ends of the host agent protocol with arbitrary input, timing and connection failures. Neither may panic
 //! or spin, every sent message must decode on the other side, and no desired state may be applied twice or out of
 //! order.
+
 #![no_main]
 
 use std::collections::VecDeque;

@@ -1,4 +1,5 @@
 //! Stream frames: decoded frames round-trip, and no sequence of frames makes a multiplexer buffer more than one window.
+
 #![no_main]
 
 use std::pin::pin;

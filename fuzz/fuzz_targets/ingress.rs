@@ -1,4 +1,5 @@
 //! Request paths against the prefixes of access rules, and responses to DNS updates.
+
 #![no_main]
 
 use ingress::Prefixes;

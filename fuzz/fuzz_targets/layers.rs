@@ -1,4 +1,5 @@
 //! Layers, variables and Bridge resources. The input is a base, a layer and a value, separated by NUL.
+
 #![no_main]
 
 use agent_config::secret::template::{Filling, Template};

@@ -1,4 +1,5 @@
 //! PROXY protocol headers: any bytes give an address or an error, and a text header takes at most 107 of them.
+
 #![no_main]
 
 use futures_util::FutureExt;
@@ -6,7 +7,7 @@ use libfuzzer_sys::fuzz_target;
 
 // Only this file, because the readers are private and the crate would bring an HTTP server into the build.
 #[expect(dead_code, reason = "only the caller of the readers needs a socket")]
-#[path = "../../crates/opamp-server/src/proxy_protocol.rs"]
+#[path = "../../crates/opamp/opamp-server/src/proxy_protocol.rs"]
 mod proxy_protocol;
 
 fuzz_target!(|bytes: &[u8]| {

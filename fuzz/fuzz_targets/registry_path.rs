@@ -1,10 +1,11 @@
 //! Registry paths: the parsed parts reassemble to the path, and a repository name cannot escape its project.
+
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 
 // Only this file, because its crate would bring the whole server into the build.
-#[path = "../../crates/hosting/src/registry/path.rs"]
+#[path = "../../crates/hosting/hosting/src/registry/path.rs"]
 mod path;
 
 fuzz_target!(|text: &str| {

@@ -1,5 +1,6 @@
 //! Selectors: any text parses to a selector or to an error with a position, and a selector round-trips through its text
 //! form.
+
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

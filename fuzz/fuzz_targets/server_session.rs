@@ -1,5 +1,6 @@
 //! Fuzzes a server session with arbitrary inputs in any order. It must never panic or reply endlessly, and every reply
 //! must satisfy the protocol's invariants.
+
 #![no_main]
 
 use std::time::Duration;

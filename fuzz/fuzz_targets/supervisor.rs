@@ -1,5 +1,6 @@
 //! supervisor.yaml and remote Collector files: any bytes are accepted or rejected without a panic, and the printed
 //! file means what the allow lists checked.
+
 #![no_main]
 
 use std::path::Path;

@@ -1,13 +1,14 @@
 //! Short values from flags and the API: each is rejected, or round-trips through its text form.
+
 #![no_main]
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
+use fleet_model::assignment::strategy::Budget;
+use hosting_model::schedule::Schedule;
 use libfuzzer_sys::fuzz_target;
 use model::UnixMillis;
-use model::assignment::strategy::Budget;
-use model::schedule::Schedule;
 use model::scope::{LabelSet, Pattern};
 
 fn round_trips<T: FromStr + Display + PartialEq + Debug>(text: &str) {
@@ -16,9 +17,9 @@ fn round_trips<T: FromStr + Display + PartialEq + Debug>(text: &str) {
 }
 
 fuzz_target!(|text: &str| {
-    round_trips::<model::ImageRef>(text);
-    round_trips::<model::hosting::Subnet>(text);
-    round_trips::<store::Cursor>(text);
+    round_trips::<hosting_model::ImageRef>(text);
+    round_trips::<hosting_model::hosting::Subnet>(text);
+    round_trips::<fleet_store::Cursor>(text);
     round_trips::<Budget>(text);
     if let Ok(set) = LabelSet::try_from(text.to_owned()) {
         assert_eq!(LabelSet::try_from(set.to_string()), Ok(set));
@@ -27,7 +28,7 @@ fuzz_target!(|text: &str| {
         assert!(pattern.matches(text));
     }
     model::duration::parse(text);
-    let _ = model::service::domain::parse(text);
+    let _ = hosting_model::service::domain::parse(text);
     let now = UnixMillis(1_800_000_000_000);
     if let Ok(schedule) = Schedule::parse(text, Some("Europe/Berlin")) {
         assert!(schedule.next(now).is_none_or(|next| next > now));

@@ -173,7 +173,7 @@ class MockServer:
 
 
 def our_agent_binary():
-    """`agent` of crates/opamp-client/examples, from the same build as the binary under test."""
+    """`agent` of crates/opamp/opamp-client/examples, from the same build as the binary under test."""
     target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
     muster = pathlib.Path(os.environ.get("MUSTER_BIN", target / "debug" / "muster"))
     return pathlib.Path(os.environ.get("AGENT_BIN", muster.parent / "examples" / "agent"))

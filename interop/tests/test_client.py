@@ -1,6 +1,6 @@
 """Our client library on servers of other makers: opamp-go's (both transports) and Elastic's mock server (plain HTTP).
 
-The agent is crates/opamp-client/examples/agent.rs; what it did is read from what the server printed, not from the agent.
+The agent is crates/opamp/opamp-client/examples/agent.rs; what it did is read from what the server printed, not from the agent.
 """
 
 import json

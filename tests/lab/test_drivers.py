@@ -1,4 +1,4 @@
-"""The tests of the drivers (crates/host-drivers/tests/engine) on hosts with real engines: they were built with everything
+"""The tests of the drivers (crates/host/host-drivers/tests/engine) on hosts with real engines: they were built with everything
 else, and run here."""
 
 import re

@@ -13,12 +13,12 @@ pub(crate) fn root() -> PathBuf {
 }
 
 fn target() -> PathBuf {
-    root().join("crates/opamp-proto/src/wire/generated.rs")
+    root().join("crates/opamp/opamp-proto/src/wire/generated.rs")
 }
 
 /// Generates the expected content of the file.
 pub(crate) fn generate_code() -> Result<String> {
-    let dir = root().join("crates/opamp-proto/proto");
+    let dir = root().join("crates/opamp/opamp-proto/proto");
     let files = protox::compile([dir.join("opamp.proto"), dir.join("anyvalue.proto")], [&dir])?;
     let out = std::env::temp_dir().join(format!("muster-generate-{}", std::process::id()));
     std::fs::create_dir_all(&out)?;

@@ -16,7 +16,11 @@ const LIBRARIES: [&str; 4] = ["api", "opamp-client", "opamp-proto", "opamp-serve
 pub(crate) fn list(root: &Path) -> Result<BTreeSet<String>> {
     let mut lines = BTreeSet::new();
     for library in LIBRARIES {
-        let directory = root.join("crates").join(library).join("src");
+        // Crates were not grouped in folders up to release d943ba75.
+        let candidates = ["crates", "crates/opamp", "crates/assembly"]
+            .map(|folder| root.join(folder).join(library).join("src"));
+        let directory =
+            candidates.into_iter().find(|it| it.is_dir()).with_context(|| format!("find {library}"))?;
         let mut api = Api::default();
         api.module(&parse(&directory.join("lib.rs"))?, &directory, Some(""))?;
         lines.extend(api.finish().iter().map(|line| format!("{library}: {line}")));

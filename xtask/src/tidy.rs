@@ -9,13 +9,15 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 
 mod conformance;
+mod cycles;
 mod dependencies;
 mod doc_references;
 mod finding;
-mod floors;
 mod headers;
+mod layers;
 mod map;
 mod metadata;
+mod products;
 mod restricted_paths;
 mod size_limits;
 mod tests_index;
@@ -42,18 +44,21 @@ pub(crate) fn run(root: &Path, depth: Depth) -> Result<ExitCode> {
     let sizes = size_limits::measure(&tree);
 
     let mut findings = Vec::new();
-    findings.extend(floors::check(&graph));
+    findings.extend(layers::check(&graph));
+    findings.extend(products::check(&graph));
+    findings.extend(cycles::check(&tree));
     findings.extend(dependencies::check(&graph));
     findings.extend(restricted_paths::check(&tree));
     findings.extend(headers::check(&tree));
     findings.extend(sizes.findings());
+    findings.extend(size_limits::check_crates(&tree));
     findings.extend(words::check(&tree));
     findings.extend(map::check(&tree, &graph));
     findings.extend(doc_references::check(&tree));
     let (table, conformance_findings) = conformance::check(&tree, &tests);
     findings.extend(conformance_findings);
     if depth == Depth::Full && !crate::generate::is_up_to_date()? {
-        let file = "crates/opamp-proto/src/wire/generated.rs";
+        let file = "crates/opamp/opamp-proto/src/wire/generated.rs";
         findings.push(Finding::new(file, 1, "is not what proto/*.proto gives", "run `cargo xtask generate`"));
     }
 

@@ -1,4 +1,5 @@
 //! The library crates keep the API of every release (`rust-api.txt` in tests/compat).
+
 #![cfg(test)]
 
 use std::fs;

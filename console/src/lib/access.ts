@@ -4,8 +4,8 @@ import type { Schema } from './openapi';
 import type { Scope } from './scopes';
 
 export type CreatedAccess = Schema['CreatedAccess'];
-export type User = Schema['ScopedAccount'];
-export type ApiToken = Schema['ScopedApiToken'];
+export type User = Schema['Account'];
+export type ApiToken = Schema['ApiToken'];
 export type CreatedApiToken = Schema['CreatedApiToken'];
 export type EnrolToken = Schema['Token'];
 export type TokenRotation = Schema['TokenRotation'];

@@ -13,8 +13,7 @@ export type ConfigFile = Schema['ConfigFile'];
 export type AgentDetail = Schema['AgentDetail'];
 export type Strategy = Schema['RolloutStrategy'];
 export type Stage = Schema['RolloutStage'];
-/** The overview's rollouts lack the fields that AssignmentStatus adds. */
-export type Assignment = Schema['Assignment'] & Partial<Schema['AssignmentStatus']>;
+export type Assignment = Schema['Assignment'];
 export type AgentPage = Schema['AgentPage'];
 export type Overview = Schema['Overview'];
 

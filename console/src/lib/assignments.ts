@@ -9,7 +9,7 @@ export type Plan = Schema['NewAssignment'] & { revision: number | null; priority
 
 export type PreviewAgent = Schema['PreviewAgent'];
 export type Impact = Schema['Impact'];
-export type Preview = Schema['ImpactPreview'];
+export type Preview = Schema['Preview'];
 export type AssignedAgent = Schema['AssignedAgent'];
 export type AgentAssignment = Schema['AgentAssignment'];
 

@@ -125,7 +125,7 @@ mod tests {
     fn run(rows: &str, code: &str) -> Vec<String> {
         let page = format!("{HEAD}{rows}");
         let tree =
-            Tree::from_files(&[(PAGE, &page), (LIST, "SEQ-4\nS34\n"), ("crates/model/src/a.rs", code)]);
+            Tree::from_files(&[(PAGE, &page), (LIST, "SEQ-4\nS34\n"), ("crates/base/model/src/a.rs", code)]);
         let (_, findings) = check(&tree, &TestIndex::build(&tree));
         findings.iter().map(ToString::to_string).collect()
     }

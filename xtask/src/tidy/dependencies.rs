@@ -4,8 +4,19 @@ use super::finding::Finding;
 use super::metadata::{DependencyKind, Graph};
 
 /// Sans-I/O crates: time and randomness are passed in as arguments, and return values are the only output.
-pub(crate) const PURE: &[&str] =
-    &["backoff", "opamp-proto", "host-proto", "reconcile", "scheduler", "model", "compose", "agent-config"];
+pub(crate) const PURE: &[&str] = &[
+    "backoff",
+    "opamp-proto",
+    "host-proto",
+    "reconcile",
+    "scheduler",
+    "model",
+    "fleet-model",
+    "hosting-model",
+    "redact",
+    "compose",
+    "agent-config",
+];
 
 /// Crates that a pure crate must not depend on, even transitively, and the effect that each introduces.
 const IMPURE: &[(&str, &str)] = &[
@@ -32,7 +43,11 @@ struct RestrictedDependency {
 }
 
 const RESTRICTED: &[RestrictedDependency] = &[
-    RestrictedDependency { dependency: "rusqlite", crates: &["store"], reason: "only store speaks SQL" },
+    RestrictedDependency {
+        dependency: "rusqlite",
+        crates: &["store", "fleet-store", "hosting-store"],
+        reason: "only store speaks SQL",
+    },
     RestrictedDependency {
         dependency: "tokio-postgres",
         crates: &["store"],
@@ -40,7 +55,7 @@ const RESTRICTED: &[RestrictedDependency] = &[
     },
     RestrictedDependency {
         dependency: "axum",
-        crates: &["server-base", "fleet", "hosting", "control-plane"],
+        crates: &["server-base", "fleet-core", "fleet", "hosting", "control-plane"],
         reason: "the API lives in the server crates",
     },
     RestrictedDependency {
@@ -62,6 +77,7 @@ const RESTRICTED: &[RestrictedDependency] = &[
             "host-agent",
             "hosting",
             "api",
+            "hosting-api",
             "bench",
             "testkit",
         ],
@@ -69,23 +85,23 @@ const RESTRICTED: &[RestrictedDependency] = &[
     },
     RestrictedDependency {
         dependency: "reqwest",
-        crates: &["api", "bench", "server-base"],
-        reason: "the typed client lives in api; bench downloads packages; server-base sends webhooks",
+        crates: &["api", "api-base", "fleet-api", "hosting-api", "bench", "server-base"],
+        reason: "the API crates are clients; bench downloads packages; server-base sends webhooks",
     },
     RestrictedDependency {
         dependency: "clap",
-        crates: &["muster", "bench"],
-        reason: "the command line lives in muster",
+        crates: &["cli-base", "fleet-cli", "hosting-cli", "muster", "bench"],
+        reason: "only the CLI uses a terminal",
     },
     RestrictedDependency {
         dependency: "comfy-table",
-        crates: &["muster"],
-        reason: "the command line lives in muster",
+        crates: &["cli-base", "fleet-cli", "hosting-cli"],
+        reason: "only the CLI uses a terminal",
     },
     RestrictedDependency {
         dependency: "rpassword",
-        crates: &["muster"],
-        reason: "the command line lives in muster",
+        crates: &["cli-base", "fleet-cli", "hosting-cli"],
+        reason: "only the CLI uses a terminal",
     },
     RestrictedDependency {
         dependency: "mimalloc",

@@ -52,7 +52,8 @@ mod tests {
     fn missing_referenced_file_is_reported() {
         let page =
             "# A\n`agents/apply.rs` and `apply.rs`, `x::y`, `proto/*.proto`, `pply.rs` and `gone.rs`\n";
-        let tree = Tree::from_files(&[("ARCHITECTURE.md", page), ("crates/store/src/agents/apply.rs", "")]);
+        let tree =
+            Tree::from_files(&[("ARCHITECTURE.md", page), ("crates/base/store/src/agents/apply.rs", "")]);
         let found: Vec<String> = check(&tree).iter().map(ToString::to_string).collect();
         assert_eq!(
             found,

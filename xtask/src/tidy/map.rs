@@ -4,7 +4,7 @@
 use std::fmt::Write;
 
 use super::finding::Finding;
-use super::floors::{FLOORS, Floor};
+use super::layers::{LAYERS, Layer};
 use super::metadata::Graph;
 use super::tree::Tree;
 
@@ -13,13 +13,18 @@ const BEGIN: &str = "<!-- the next block is printed by `cargo xtask map` -->";
 
 /// Renders the block for ARCHITECTURE.md.
 pub(crate) fn render(graph: &Graph) -> String {
-    let width = FLOORS.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    let width = LAYERS.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let mut block = format!("{BEGIN}\n```text\n");
-    for (name, floor) in FLOORS {
+    let mut folder = None;
+    for (name, layer) in LAYERS {
         let Some(member) = graph.members.get(*name) else { continue };
-        let level = match floor {
-            Floor::Level(level) => level.to_string(),
-            Floor::TestsOnly | Floor::Tools => " ".to_owned(),
+        if let Some(next) = member.folder().filter(|next| folder != Some(*next)) {
+            let _ = writeln!(block, "{}crates/{next}", if folder.is_some() { "\n" } else { "" });
+            folder = Some(next);
+        }
+        let level = match layer {
+            Layer::Level(level) => level.to_string(),
+            Layer::TestsOnly | Layer::Tools => " ".to_owned(),
         };
         // Writing to a String cannot fail.
         let _ = writeln!(block, "{level} {name:width$}  {}", member.description);
@@ -51,7 +56,7 @@ mod tests {
 
     #[test]
     fn crate_is_rendered_with_its_level_and_description() {
-        assert!(render(&graph()).contains("\n4 store          Speaks SQL\n"), "{}", render(&graph()));
+        assert!(render(&graph()).contains("\n3 store          Speaks SQL\n"), "{}", render(&graph()));
     }
 
     #[test]

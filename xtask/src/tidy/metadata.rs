@@ -29,6 +29,13 @@ pub(crate) struct Member {
     pub(crate) transitive: BTreeSet<String>,
 }
 
+impl Member {
+    /// The folder under `crates/` that groups it.
+    pub(crate) fn folder(&self) -> Option<&str> {
+        self.manifest.strip_prefix("crates/")?.split('/').next()
+    }
+}
+
 /// All crates of the workspace by name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Graph {

@@ -46,7 +46,43 @@ const RESTRICTED_PATHS: &[RestrictedPath] = &[
         reason: "HTTP is served by ingress, opamp-server and server-base",
     },
     RestrictedPath { name: "rusqlite::", allowed: is_store, reason: "only store speaks SQL" },
+    RestrictedPath {
+        name: "std::time::Instant",
+        allowed: may_bypass_the_simulation,
+        reason: "the server uses tokio::time::Instant",
+    },
+    RestrictedPath {
+        name: "std::time::{Duration, Instant",
+        allowed: may_bypass_the_simulation,
+        reason: "the server uses tokio::time::Instant",
+    },
+    RestrictedPath {
+        name: "SystemTime::now",
+        allowed: may_bypass_the_simulation,
+        reason: "the server uses server_base::clock",
+    },
+    RestrictedPath {
+        name: "OffsetDateTime::now_utc",
+        allowed: may_bypass_the_simulation,
+        reason: "the server uses server_base::clock",
+    },
+    RestrictedPath {
+        name: "getrandom::",
+        allowed: may_bypass_the_simulation,
+        reason: "the server uses server_base::random",
+    },
 ];
+
+/// The server must be able to run on a simulated clock with seeded randomness.
+fn may_bypass_the_simulation(file: &SourceFile) -> bool {
+    const SERVER: [&str; 6] =
+        ["server-base", "fleet-core", "fleet", "hosting-core", "hosting", "control-plane"];
+    // The two sources themselves, a thread's CPU time, and a test of file times.
+    const EXEMPT: [&str; 4] = ["/clock.rs", "/random.rs", "/runtime/coalescing.rs", "/blobs/backend.rs"];
+    is_test(file)
+        || !file.crate_name().is_some_and(|name| SERVER.contains(&name))
+        || EXEMPT.iter().any(|path| file.path.ends_with(path))
+}
 
 fn not_pure(file: &SourceFile) -> bool {
     !file.crate_name().is_some_and(|name| PURE.contains(&name))
@@ -57,7 +93,7 @@ fn serves_http(file: &SourceFile) -> bool {
 }
 
 fn is_store(file: &SourceFile) -> bool {
-    file.crate_name() == Some("store")
+    matches!(file.crate_name(), Some("store" | "fleet-store" | "hosting-store" | "store-tests"))
 }
 
 fn is_test(file: &SourceFile) -> bool {
@@ -90,14 +126,16 @@ mod tests {
     #[test]
     fn a_pure_crate_reads_no_clock_and_no_file() {
         let text = "//! A.\n// std::fs is far away\nuse std::fs;\nlet now = Instant::now();\n";
-        let findings =
-            check(&Tree::from_files(&[("crates/model/src/lib.rs", text), ("crates/store/src/lib.rs", text)]));
+        let findings = check(&Tree::from_files(&[
+            ("crates/base/model/src/lib.rs", text),
+            ("crates/base/store/src/lib.rs", text),
+        ]));
         let messages: Vec<String> = findings.iter().map(ToString::to_string).collect();
         assert_eq!(
             messages,
             [
-                "crates/model/src/lib.rs:3: `std::fs` is used here; pure crates touch no files",
-                "crates/model/src/lib.rs:4: `Instant::now` is used here; pure crates are told the time as a Moment",
+                "crates/base/model/src/lib.rs:3: `std::fs` is used here; pure crates touch no files",
+                "crates/base/model/src/lib.rs:4: `Instant::now` is used here; pure crates are told the time as a Moment",
             ]
         );
     }
@@ -107,11 +145,11 @@ mod tests {
         let sql = "//! A.\nuse rusqlite::Connection;\n";
         let http = "//! A.\nuse hyper_util::server::conn::auto;\n";
         let tree = Tree::from_files(&[
-            ("crates/store/src/a.rs", sql),
-            ("crates/api/src/a.rs", sql),
-            ("crates/opamp-server/src/a.rs", http),
-            ("crates/opamp-client/src/a.rs", http),
-            ("crates/opamp-client/tests/a.rs", http),
+            ("crates/base/store/src/a.rs", sql),
+            ("crates/assembly/api/src/a.rs", sql),
+            ("crates/opamp/opamp-server/src/a.rs", http),
+            ("crates/opamp/opamp-client/src/a.rs", http),
+            ("crates/opamp/opamp-client/tests/a.rs", http),
         ]);
         assert_eq!(check(&tree).len(), 2);
     }

@@ -1,8 +1,12 @@
-//! Length limits for files and functions. Exceptions are listed with a reason.
+//! Length limits for crates, files and functions. Exceptions are listed with a reason.
+
+use std::collections::BTreeMap;
 
 use super::finding::Finding;
 use super::tree::{Kind, SourceFile, Tree};
 
+/// A crate is the unit of recompilation.
+const MAX_CRATE_LINES: usize = 15_000;
 const MAX_FILE_LINES: usize = 800;
 const MAX_FUNCTION_LINES: usize = 80;
 
@@ -41,6 +45,21 @@ pub(crate) fn measure(tree: &Tree) -> Sizes {
     sizes.files.sort_by_key(|item| item.length);
     sizes.functions.sort_by_key(|item| item.length);
     sizes
+}
+
+/// Reports crates with too many lines under `src/`.
+pub(crate) fn check_crates(tree: &Tree) -> Vec<Finding> {
+    let mut lines = BTreeMap::<_, usize>::new();
+    for file in tree.sources().filter(|file| file.kind == Kind::Rust) {
+        if let Some((directory, _)) = file.path.split_once("/src/") {
+            *lines.entry(directory).or_default() += file.text.lines().count();
+        }
+    }
+    let finding = |(directory, count)| {
+        let message = format!("the crate has {count} source lines, the limit is {MAX_CRATE_LINES}");
+        Finding::new(&format!("{directory}/Cargo.toml"), 1, message, "split it")
+    };
+    lines.into_iter().filter(|(_, count)| *count > MAX_CRATE_LINES).map(finding).collect()
 }
 
 impl Sizes {
@@ -182,5 +201,24 @@ mod tests {
             "files: 3, median 2 lines, 90 % up to 2, longest 3 (c.rs); \
              Rust functions: 1, median 1 lines, 90 % up to 1, longest 1 (a.rs::a)"
         );
+    }
+
+    #[test]
+    fn a_crate_over_the_limit_is_reported_and_its_tests_do_not_count() {
+        let half = "//! A.
+"
+        .repeat(MAX_CRATE_LINES / 2);
+        let findings = |third| {
+            let files = [
+                ("crates/a/b/src/lib.rs", &*half),
+                ("crates/a/b/src/c.rs", &*half),
+                (
+                    third, "//! A.
+",
+                ),
+            ];
+            check_crates(&Tree::from_files(&files)).len()
+        };
+        assert_eq!([findings("crates/a/b/tests/d.rs"), findings("crates/a/b/src/d.rs")], [0, 1]);
     }
 }

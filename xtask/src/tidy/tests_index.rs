@@ -113,7 +113,7 @@ mod tests {
         let rust = "//! A.\n#[test]\nfn one() {}\n\n#[tokio::test(flavor = \"multi_thread\")]\n// why\nasync fn two() {}\n\
                     fn helper() {}\nproptest! {\n    #[test]\n    fn three(a in 0..3u8) {}\n}\n#[cfg(test)]\nmod tests {}\n";
         let tree = Tree::from_files(&[
-            ("crates/model/tests/a.rs", rust),
+            ("crates/base/model/tests/a.rs", rust),
             ("console/a.test.ts", "// A.\n  it('shows a row', () => {\n"),
             ("interop/tests/a.py", "# A.\ndef test_go_agent(world):\n    def help(): pass\n"),
             ("interop/go/a_test.go", "// A.\nfunc TestAgent(t *testing.T) {\n"),

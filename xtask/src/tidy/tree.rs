@@ -79,12 +79,12 @@ impl SourceFile {
         })
     }
 
-    /// The crate folder under `crates/`, or `xtask`; none for files outside a crate.
+    /// The name of its crate; none for files outside a crate.
     pub(crate) fn crate_name(&self) -> Option<&str> {
         if self.path.starts_with("xtask/") {
             return Some("xtask");
         }
-        self.path.strip_prefix("crates/")?.split('/').next()
+        self.path.strip_prefix("crates/")?.split('/').nth(1)
     }
 
     /// Lines with their numbers, which count from 1.
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn crate_name_is_derived_from_the_path() {
-        assert_eq!(SourceFile::new("crates/store/src/lib.rs", "").crate_name(), Some("store"));
+        assert_eq!(SourceFile::new("crates/base/store/src/lib.rs", "").crate_name(), Some("store"));
         assert_eq!(SourceFile::new("xtask/src/main.rs", "").crate_name(), Some("xtask"));
         assert_eq!(SourceFile::new("console/src/app.ts", "").crate_name(), None);
     }

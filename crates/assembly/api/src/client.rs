@@ -1,0 +1,457 @@
+//! The typed API client used by the CLI and the tests. TLS trust is configured in `trust`. Errors distinguish an error
+//! response, an unreachable server and an untrusted certificate.
+
+mod access;
+mod agent_trust;
+mod alerts;
+mod assignments;
+mod availability;
+mod builds;
+mod commands;
+mod configs;
+mod connections;
+mod hosting;
+mod ingress;
+mod jobs;
+mod labels;
+mod mask;
+mod mesh;
+mod packages;
+mod path;
+mod registry;
+mod scopes;
+mod streams;
+mod telemetry;
+mod trust;
+mod upgrades;
+mod volumes;
+mod webhooks;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+pub use hosting::{LogEvent, LogQuery, LogStream};
+use mask::masked;
+pub(crate) use path::{path_part, with_query};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::{Method, RequestBuilder};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+pub use streams::{OpenStream, Received, StreamInput, StreamOutput};
+pub use trust::{Trust, presented_keys};
+
+use crate::agents::{AgentDetail, AgentPage, AgentQuery};
+use crate::history::{Messages, Timeline};
+use crate::overview::Overview;
+use crate::problem::Problem;
+use crate::session::{Login, Session};
+use crate::tokens::{CreatedToken, NewToken, TokenList};
+
+/// Called with one line per request and response, with secrets masked.
+pub type Trace = fn(&str);
+
+/// A client for one server's API.
+#[derive(Clone)]
+pub struct Client {
+    http: reqwest::Client,
+    base: String,
+    token: Option<String>,
+    credential: Option<Credential>,
+    trace: Option<Trace>,
+}
+
+/// The source of a client's token, for the error message when it is rejected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Credential {
+    /// A description, such as `the token in MUSTER_TOKEN`.
+    pub name: String,
+    /// What to do when the server rejects it.
+    pub advice: String,
+}
+
+/// An error from an API call.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// The server responded with problem details.
+    #[error("{}", .0.detail)]
+    Problem(Box<Problem>),
+    /// The server rejected the token.
+    #[error("{url} rejected {name}: it is invalid, expired or revoked")]
+    Credential {
+        /// The server's URL.
+        url: String,
+        /// A description of the token's source.
+        name: String,
+        /// Suggested remedy.
+        advice: String,
+    },
+    /// The connection failed or broke. Retrying may help.
+    #[error("cannot reach {url}: {reason}")]
+    Unreachable {
+        /// The requested URL.
+        url: String,
+        /// The innermost cause.
+        reason: String,
+    },
+    /// The server's certificate is not trusted.
+    #[error("the certificate of {url} is not trusted: {reason}")]
+    Untrusted {
+        /// The requested URL.
+        url: String,
+        /// The TLS error.
+        reason: String,
+    },
+    /// The response is not from a Muster server, or is from a much newer one.
+    #[error("unexpected response from {url}: {reason}")]
+    Unexpected {
+        /// The requested URL.
+        url: String,
+        /// What was wrong with the response.
+        reason: String,
+    },
+    /// The URL is invalid, has a scheme other than http or https, or includes a username.
+    #[error("invalid server URL {0:?}; use http://… or https://…, without a username")]
+    Url(String),
+}
+
+impl ClientError {
+    /// Whether the server is unreachable or unavailable, as during a restart or a change of leader.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Unreachable { .. }) || self.status() == Some(503)
+    }
+
+    /// Returns the HTTP status, if the server responded.
+    pub fn status(&self) -> Option<u16> {
+        match self {
+            Self::Problem(problem) => Some(problem.status),
+            Self::Credential { .. } => Some(401),
+            _ => None,
+        }
+    }
+}
+
+/// A response body with its status and ETag.
+#[derive(Debug, Clone)]
+pub struct Answer<T> {
+    /// The HTTP status.
+    pub status: u16,
+    /// The ETag, to pass as `if_match` in a later change.
+    pub tag: Option<String>,
+    /// The body.
+    pub value: T,
+}
+
+/// Resolves names for reqwest with `outbound::dns`.
+#[derive(Debug)]
+struct DnsResolver;
+
+impl Resolve for DnsResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            let found = outbound::dns::addresses(name.as_str()).await?;
+            // reqwest takes the port from the URL.
+            Ok(Box::new(found.into_iter().map(|address| SocketAddr::new(address, 0))) as Addrs)
+        })
+    }
+}
+
+/// A stream of change notifications. On each one, the caller should reload its data.
+#[derive(Debug)]
+pub struct Hints(reqwest::Response);
+
+impl Hints {
+    /// Waits for a change, skipping keep-alives. Returns `false` if the stream ended.
+    pub async fn changed(&mut self) -> bool {
+        while let Ok(Some(chunk)) = self.0.chunk().await {
+            if chunk.windows(6).any(|window| window == b"event:") {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("base", &self.base).finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// A client for the server at `base` (scheme, host, port). `token` is sent as a bearer token.
+    pub fn new(base: &str, trust: &Trust, token: Option<String>) -> Result<Self, ClientError> {
+        let invalid_url = || ClientError::Url(crate::without_user(base));
+        let url = reqwest::Url::parse(base).map_err(|_| invalid_url())?;
+        let has_user = !url.username().is_empty() || url.password().is_some();
+        if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none() || has_user {
+            return Err(invalid_url());
+        }
+        // Loading the system roots needs a process-wide crypto provider. One that is already installed is kept.
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        let builder = reqwest::Client::builder()
+            .dns_resolver(DnsResolver)
+            // WebSocket upgrades need HTTP/1.1.
+            .http1_only()
+            .connect_timeout(Duration::from_secs(10))
+            .redirect(reqwest::redirect::Policy::none());
+        // The default would reset an exec session or tunnel whose remote end does not read for 30 seconds.
+        #[cfg(target_os = "linux")]
+        let builder = builder.tcp_user_timeout(None);
+        let builder = match trust.tls().map_err(|e| unreachable(base, &e))? {
+            Some(tls) => builder.tls_backend_preconfigured(tls),
+            None => builder,
+        };
+        let http = builder.build().map_err(|e| unreachable(base, &e))?;
+        Ok(Self { http, base: base.trim_end_matches('/').to_owned(), token, credential: None, trace: None })
+    }
+
+    /// Passes every request and response to `trace`.
+    #[must_use]
+    pub fn with_trace(mut self, trace: Option<Trace>) -> Self {
+        self.trace = trace;
+        self
+    }
+
+    /// Replaces the token.
+    #[must_use]
+    pub fn with_token(mut self, token: Option<String>) -> Self {
+        self.token = token;
+        self
+    }
+
+    /// Names the token, so that an error can say which one was refused.
+    #[must_use]
+    pub fn with_credential(mut self, credential: Option<Credential>) -> Self {
+        self.credential = credential;
+        self
+    }
+
+    /// The server's URL without a final slash.
+    pub fn base(&self) -> &str {
+        &self.base
+    }
+
+    /// `POST /session`.
+    pub async fn login(&self, login: &Login) -> Result<Session, ClientError> {
+        self.send(Method::POST, "/session", Some(login)).await
+    }
+
+    /// `GET /session`.
+    pub async fn session(&self) -> Result<Session, ClientError> {
+        self.get("/session").await
+    }
+
+    /// `DELETE /session`.
+    pub async fn logout(&self) -> Result<(), ClientError> {
+        self.delete("/session").await
+    }
+
+    /// Returns the server's time, to the second, from the `Date` header of `GET /healthz`.
+    pub async fn clock(&self) -> Result<std::time::SystemTime, ClientError> {
+        self.emit_trace(|| format!("> GET {}/healthz", self.base));
+        let request = self.http.get(format!("{}/healthz", self.base)).timeout(Duration::from_secs(10));
+        let response = request.send().await.map_err(|error| unreachable(&self.base, &error))?;
+        let date = response.headers().get("date").and_then(|date| date.to_str().ok());
+        date.and_then(|date| httpdate::parse_http_date(date).ok()).ok_or_else(|| ClientError::Unexpected {
+            url: self.base.clone(),
+            reason: "missing or invalid Date header".to_owned(),
+        })
+    }
+
+    /// `GET /cluster`.
+    pub async fn cluster(&self) -> Result<crate::cluster::Cluster, ClientError> {
+        self.get("/cluster").await
+    }
+
+    /// `GET /overview`.
+    pub async fn overview(&self) -> Result<Overview, ClientError> {
+        self.get("/overview").await
+    }
+
+    /// `GET /agents`.
+    pub async fn agents(&self, query: &AgentQuery) -> Result<AgentPage, ClientError> {
+        let path = match query.to_query_string() {
+            text if text.is_empty() => "/agents".to_owned(),
+            text => format!("/agents?{text}"),
+        };
+        self.get(&path).await
+    }
+
+    /// `GET /agents/{uid}`.
+    pub async fn agent(&self, uid: &str) -> Result<AgentDetail, ClientError> {
+        self.get(&format!("/agents/{}", path_part(uid))).await
+    }
+
+    /// `GET /agents/{uid}/timeline`.
+    pub async fn timeline(&self, uid: &str) -> Result<Timeline, ClientError> {
+        self.get(&format!("/agents/{}/timeline", path_part(uid))).await
+    }
+
+    /// `GET /agents/{uid}/messages`.
+    pub async fn messages(&self, uid: &str) -> Result<Messages, ClientError> {
+        self.get(&format!("/agents/{}/messages", path_part(uid))).await
+    }
+
+    /// `DELETE /agents/{uid}`.
+    pub async fn forget_agent(&self, uid: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/agents/{}", path_part(uid))).await
+    }
+
+    /// `GET /tokens`.
+    pub async fn tokens(&self) -> Result<TokenList, ClientError> {
+        self.get("/tokens").await
+    }
+
+    /// `POST /tokens`.
+    pub async fn create_token(&self, token: &NewToken) -> Result<CreatedToken, ClientError> {
+        self.send(Method::POST, "/tokens", Some(token)).await
+    }
+
+    /// `DELETE /tokens/{id}`.
+    pub async fn revoke_token(&self, id: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/tokens/{}", path_part(id))).await
+    }
+
+    /// `GET /events`: change notifications.
+    pub async fn events(&self) -> Result<Hints, ClientError> {
+        let request = self.request(Method::GET, "/events").header("accept", "text/event-stream");
+        self.execute("/events", request).await.map(Hints)
+    }
+
+    fn request(&self, method: Method, path: &str) -> RequestBuilder {
+        self.emit_trace(|| format!("> {method} {}/api/v1{path}", self.base));
+        let request = self.http.request(method, format!("{}/api/v1{path}", self.base));
+        match &self.token {
+            Some(token) => {
+                self.emit_trace(|| "> authorization: Bearer ***".to_owned());
+                request.bearer_auth(token)
+            }
+            None => request,
+        }
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        self.send(Method::GET, path, None::<&()>).await
+    }
+
+    async fn send<B: Serialize, T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&B>,
+    ) -> Result<T, ClientError> {
+        let request = self.request(method, path).timeout(Duration::from_secs(60));
+        let request = match body {
+            Some(body) => {
+                self.emit_trace(|| format!("> {}", masked(&serde_json::to_string(body).unwrap_or_default())));
+                request.json(body)
+            }
+            None => request,
+        };
+        self.read(path, request).await
+    }
+
+    /// Sends a request and returns the body with its status and ETag.
+    async fn exchange<B: Serialize, T: DeserializeOwned>(
+        &self,
+        (method, path): (Method, &str),
+        if_match: Option<&str>,
+        body: Option<&B>,
+    ) -> Result<Answer<T>, ClientError> {
+        let mut request = self.request(method, path).timeout(Duration::from_secs(60));
+        if let Some(tag) = if_match {
+            request = request.header("if-match", tag);
+        }
+        if let Some(body) = body {
+            self.emit_trace(|| format!("> {}", masked(&serde_json::to_string(body).unwrap_or_default())));
+            request = request.json(body);
+        }
+        let response = self.execute(path, request).await?;
+        let status = response.status().as_u16();
+        let tag = response.headers().get("etag").and_then(|tag| tag.to_str().ok()).map(str::to_owned);
+        let body = self.body(response).await?;
+        let text: &[u8] = if body.is_empty() { b"null" } else { &body };
+        let value = serde_json::from_slice(text).map_err(|e| self.unexpected(path, e.to_string()))?;
+        Ok(Answer { status, tag, value })
+    }
+
+    async fn delete(&self, path: &str) -> Result<(), ClientError> {
+        let request = self.request(Method::DELETE, path).timeout(Duration::from_secs(60));
+        self.execute(path, request).await.map(drop)
+    }
+
+    async fn read<T: DeserializeOwned>(&self, path: &str, request: RequestBuilder) -> Result<T, ClientError> {
+        let body = self.body(self.execute(path, request).await?).await?;
+        serde_json::from_slice(&body).map_err(|e| self.unexpected(path, e.to_string()))
+    }
+
+    async fn body(&self, response: reqwest::Response) -> Result<Vec<u8>, ClientError> {
+        let body = response.bytes().await.map_err(|e| unreachable(&self.base, &e))?;
+        self.emit_trace(|| format!("< {}", masked(&String::from_utf8_lossy(&body))));
+        Ok(body.into())
+    }
+
+    async fn execute(&self, path: &str, request: RequestBuilder) -> Result<reqwest::Response, ClientError> {
+        let response = request.send().await.map_err(|e| unreachable(&self.base, &e))?;
+        let status = response.status();
+        self.emit_trace(|| format!("< {status}"));
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = self.body(response).await?;
+        match (serde_json::from_slice::<Problem>(&body), &self.credential) {
+            (Ok(_), Some(Credential { name, advice })) if status.as_u16() == 401 => {
+                let (name, advice) = (name.clone(), advice.clone());
+                Err(ClientError::Credential { url: self.base.clone(), name, advice })
+            }
+            (Ok(problem), _) => Err(ClientError::Problem(Box::new(problem))),
+            (Err(_), _) => {
+                let reason = match plain_text_body(&body) {
+                    Some(text) => format!("HTTP {}: {text}", status.as_u16()),
+                    None => format!("HTTP {status} without problem details"),
+                };
+                Err(self.unexpected(path, reason))
+            }
+        }
+    }
+
+    fn unexpected(&self, path: &str, reason: String) -> ClientError {
+        ClientError::Unexpected { url: format!("{}/api/v1{path}", self.base), reason }
+    }
+
+    fn emit_trace(&self, line: impl FnOnce() -> String) {
+        if let Some(trace) = self.trace {
+            trace(&line());
+        }
+    }
+}
+
+/// Returns a non-Muster response's body if it is one short line of plain text, such as a hint about the port's scheme.
+fn plain_text_body(body: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(body).ok()?.trim();
+    let is_plain = !text.is_empty() && text.len() <= 200 && !text.contains(['<', '{']);
+    (is_plain && !text.chars().any(char::is_control)).then_some(text)
+}
+
+fn unreachable(url: &str, error: &(dyn std::error::Error + 'static)) -> ClientError {
+    let mut reason = String::new();
+    match innermost(error, &mut reason) {
+        Some(cause) => ClientError::Untrusted { url: url.to_owned(), reason: cause },
+        None => ClientError::Unreachable { url: url.to_owned(), reason },
+    }
+}
+
+/// Stores the innermost cause in `reason`. Returns the TLS error if the chain contains a rejected certificate.
+fn innermost(error: &(dyn std::error::Error + 'static), reason: &mut String) -> Option<String> {
+    if let Some(rustls::Error::InvalidCertificate(cause)) = error.downcast_ref::<rustls::Error>() {
+        return Some(cause.to_string());
+    }
+    *reason = error.to_string();
+    // `io::Error::source` skips the error that it wraps, so unwrap it explicitly.
+    let wrapped = error.downcast_ref::<std::io::Error>().and_then(|io| io.get_ref());
+    match wrapped {
+        Some(inner) => innermost(inner, reason),
+        None => innermost(error.source()?, reason),
+    }
+}

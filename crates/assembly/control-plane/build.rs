@@ -1,0 +1,80 @@
+//! Finds or builds the console that this crate embeds, and passes its directory on as `CONSOLE_DIST`.
+//!
+//! It is `MUSTER_CONSOLE_DIR` if set, else `console/dist` if that has been built. Otherwise npm builds a copy of the
+//! sources in `OUT_DIR`, as under `cargo install`. A binary is never built without a console.
+
+use std::error::Error;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs, io};
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+fn main() {
+    println!("cargo::rerun-if-env-changed=MUSTER_CONSOLE_DIR");
+    match locate() {
+        Ok(dist) => println!("cargo::rustc-env=CONSOLE_DIST={}", dist.display()),
+        Err(error) => {
+            let fix = "Building it needs Node.js 20.19 or newer, npm and access to an npm registry. \
+                       To use a prebuilt console, set MUSTER_CONSOLE_DIR to its absolute path.";
+            for line in format!("cannot embed the web console: {error}\n{fix}").lines() {
+                println!("cargo::error={line}");
+            }
+        }
+    }
+}
+
+fn locate() -> Result<PathBuf> {
+    let sources = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("../../../console");
+    let prebuilt = env::var_os("MUSTER_CONSOLE_DIR").filter(|path| !path.is_empty());
+    let dist = prebuilt.as_ref().map_or_else(|| sources.join("dist"), PathBuf::from);
+    if dist.join("index.html").is_file() {
+        println!("cargo::rerun-if-changed={}", dist.display());
+        Ok(dist.canonicalize()?)
+    } else if prebuilt.is_some() {
+        Err(format!("{} has no index.html", dist.display()).into())
+    } else {
+        build(&sources)
+    }
+}
+
+fn build(sources: &Path) -> Result<PathBuf> {
+    let work = Path::new(&env::var("OUT_DIR")?).join("console");
+    if work.exists() {
+        fs::remove_dir_all(&work)?;
+    }
+    fs::create_dir(&work)?;
+    for entry in fs::read_dir(sources)? {
+        let entry = entry?;
+        if entry.file_name() != "node_modules" && entry.file_name() != "dist" {
+            println!("cargo::rerun-if-changed={}", entry.path().display());
+            copy(&entry.path(), &work.join(entry.file_name()))?;
+        }
+    }
+    npm(&work, &["ci", "--include=dev", "--prefer-offline"])?;
+    npm(&work, &["run", "build"])?;
+    fs::remove_dir_all(work.join("node_modules"))?;
+    Ok(work.join("dist"))
+}
+
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.is_dir() {
+        return fs::copy(from, to).map(drop);
+    }
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        copy(&entry.path(), &to.join(entry.file_name()))?;
+    }
+    Ok(())
+}
+
+fn npm(directory: &Path, arguments: &[&str]) -> Result<()> {
+    let output = Command::new("npm").args(arguments).current_dir(directory).output();
+    let output = output.map_err(|error| format!("cannot run npm: {error}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let log = String::from_utf8_lossy(&output.stderr);
+    Err(format!("`npm {}` failed:\n{}", arguments.join(" "), log.trim()).into())
+}

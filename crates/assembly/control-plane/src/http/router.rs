@@ -1,0 +1,94 @@
+//! Combines the routes of the products and wraps them in the shared middleware.
+
+use std::time::Duration;
+
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Extension, Router};
+use server_base::http::problem::ApiError;
+use server_base::http::request::MAX_BODY;
+use server_base::http::{headers, idempotency, openapi, preconditions};
+use tower_http::compression::CompressionLayer;
+use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Predicate};
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+
+use super::{Context, console, health, metrics, scopes};
+
+/// Request timeout. It does not limit streamed response bodies.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The document that `GET /api/v1/openapi.json` returns.
+pub fn openapi_document() -> OpenApi {
+    let resources = server_base::api().into_openapi().merge_from(fleet::api().into_openapi());
+    let resources = resources.merge_from(crate::sources::router().into_openapi());
+    describe(resources.merge_from(hosting::api().into_openapi()))
+}
+
+fn describe(resources: OpenApi) -> OpenApi {
+    openapi::complete(openapi::base_document().nest(openapi::BASE, resources))
+}
+
+/// The API's router, and the document that describes it.
+fn api(context: &Context) -> (Router<Context>, OpenApi) {
+    let base = &context.base;
+    let hosting = context.hosting.as_ref().map(|it| hosting::api().with_state(it.context(base.clone())));
+    let (resources, document) = OpenApiRouter::new()
+        .merge(server_base::api().with_state(base.clone()))
+        .merge(fleet::api().with_state(fleet::Context::new(&context.fleet, base.clone())))
+        .merge(hosting.unwrap_or_default())
+        .merge(crate::sources::router().with_state(context.sources.clone()))
+        .layer(middleware::from_fn(with_timeout))
+        .layer(DefaultBodyLimit::max(MAX_BODY))
+        .split_for_parts();
+    let router = Router::new().nest(openapi::BASE, resources);
+    (router.method_not_allowed_fallback(method_not_allowed), describe(document))
+}
+
+/// The router for the API and console.
+pub(crate) fn router(context: Context) -> Router {
+    // Compression would buffer event and log streams.
+    let lines = NotForContentType::const_new("application/x-ndjson");
+    let compressible = DefaultPredicate::new().and(NotForContentType::SSE).and(lines);
+    let (api, document) = api(&context);
+    // Layers and backups are compressed already.
+    let bulk = hosting::registry_endpoint().merge(hosting::backup_endpoint());
+    let leader_only = |routes: Router<hosting::Context>| match &context.hosting {
+        Some(hosting) => routes.with_state(hosting.context(context.base.clone())),
+        None => Router::new(),
+    };
+    api.layer(middleware::from_fn_with_state(context.base.clone(), idempotency::middleware))
+        .layer(middleware::from_fn(preconditions::reject_unversioned))
+        .layer(Extension(preconditions::Versioned::from_document(&document)))
+        .layer(Extension(openapi::SerializedDocument::new(&document)))
+        .merge(leader_only(hosting::host_endpoint()))
+        .route("/healthz", get(health::healthz))
+        .route("/readyz", get(health::readyz))
+        .route("/metrics", get(metrics::show))
+        .method_not_allowed_fallback(method_not_allowed)
+        .fallback(console::serve)
+        .layer(CompressionLayer::new().compress_when(compressible))
+        .merge(leader_only(bulk))
+        .layer(middleware::from_fn_with_state(context.clone(), scopes::enforce))
+        .layer(middleware::from_fn(headers::secure))
+        .with_state(context)
+}
+
+async fn method_not_allowed() -> ApiError {
+    ApiError::method_not_allowed()
+}
+
+async fn with_timeout(request: Request, next: Next) -> Response {
+    // A file upload takes as long as it needs; the blob store ends one that stalls.
+    if request.method() == axum::http::Method::PUT
+        && ["/packages/", "/agent-binaries/"].iter().any(|it| request.uri().path().starts_with(it))
+    {
+        return next.run(request).await;
+    }
+    match tokio::time::timeout(TIMEOUT, next.run(request)).await {
+        Ok(response) => response,
+        Err(_) => ApiError::unavailable("the request timed out", Duration::from_secs(5)).into_response(),
+    }
+}

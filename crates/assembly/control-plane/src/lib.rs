@@ -1,0 +1,22 @@
+//! Assembles the server from `server-base`, `fleet` and `hosting`: settings ([`config`]), first start, listeners
+//! ([`listen`]), wiring ([`app`]), backup and restore ([`archive`]), and diagnostics ([`doctor`]). There is no global state.
+
+pub mod admin;
+pub mod app;
+pub mod archive;
+mod cluster;
+pub mod config;
+pub mod doctor;
+mod http;
+mod installation;
+pub mod listen;
+mod metrics;
+mod setup;
+mod sources;
+
+pub use app::{Addresses, App, BuildError, FirstStart, Port, ServeError};
+pub use config::{Config, ConfigError, RawConfig};
+pub use http::{has_scope_rule, openapi_document};
+pub use installation::LocateError;
+pub use listen::{ListenError, Listeners};
+pub use server_base::ca::{CaError, throwaway_certificate};

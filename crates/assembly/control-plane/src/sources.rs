@@ -1,0 +1,257 @@
+//! Git as a source of projects and configurations. On the leader, `follow` runs one task per source: `git` fetches a
+//! commit, and `project` or `configs` applies it by calling the API in process, as any operator would. A sync therefore
+//! passes the same checks, and leaves the same audit entries, as a manual deployment or rollout.
+
+mod calls;
+mod configs;
+mod follow;
+mod git;
+mod hook;
+mod project;
+mod routes;
+mod settings;
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::Router;
+use hosting_api::services::git::SourceSettings;
+use hosting_model::states::SourceState;
+use hosting_store::git_sources::GitSourceRow;
+use model::UnixMillis;
+use model::alert::{Condition, Owner, Rule};
+pub(crate) use routes::router;
+use serde::{Deserialize, Serialize};
+use server_base::{error_chain, lock};
+use store::StoreError;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::{AbortHandle, JoinSet};
+
+/// Maximum number of concurrent checkouts. Their uploads and build contexts are held in memory.
+const MAX_CHECKOUTS: usize = 2;
+
+/// The Git sources of this server. It dereferences to the server's shared context.
+#[derive(Debug, Clone)]
+pub(crate) struct Sources {
+    base: server_base::Context,
+    store: hosting_store::Store,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// Holds the temporary directories.
+    directory: PathBuf,
+    /// A source was set or removed.
+    changed: Notify,
+    /// By name and version.
+    signals: Mutex<BTreeMap<(String, i64), Arc<Signal>>>,
+    checkouts: Semaphore,
+    /// Serializes changes of settings, which are checked against those of the other sources.
+    setting: tokio::sync::Mutex<()>,
+}
+
+/// State shared between the routes and a source's task.
+#[derive(Debug, Default)]
+struct Signal {
+    wake: Notify,
+    live: Mutex<Live>,
+}
+
+#[derive(Debug, Default)]
+struct Live {
+    /// A requested sync that has not started.
+    requested: Option<Approval>,
+    /// Whether a requested sync is running.
+    is_busy: bool,
+    checked_at: Option<UnixMillis>,
+}
+
+/// The effects that a user has approved; none by default.
+#[derive(Debug, Default)]
+struct Approval {
+    commit: String,
+    reasons: Vec<String>,
+}
+
+/// The stored outcome of the latest commit.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Status {
+    /// `None` before the first commit.
+    state: Option<SourceState>,
+    commit: Option<String>,
+    subject: Option<String>,
+    synced_commit: Option<String>,
+    reasons: Vec<String>,
+    warnings: Vec<String>,
+    /// Whether the failure is transient, so that it is retried without a new commit.
+    retry: bool,
+    /// Why the repository cannot be reached.
+    unreachable: Option<String>,
+    deployment: Option<String>,
+    /// Assignments with the revision that each should reach.
+    assignments: Vec<(String, u32)>,
+    /// The relative bind mounts that had files when the project was last deployed.
+    uploads: Vec<String>,
+}
+
+impl Status {
+    fn state(&self) -> SourceState {
+        match self.unreachable {
+            Some(_) => SourceState::Failed,
+            None => self.state.unwrap_or(SourceState::Syncing),
+        }
+    }
+}
+
+/// A source as it is stored.
+#[derive(Clone)]
+struct StoredSource {
+    row: GitSourceRow,
+    settings: SourceSettings,
+    status: Status,
+}
+
+impl Deref for Sources {
+    type Target = server_base::Context;
+
+    fn deref(&self) -> &Self::Target {
+        &self.base
+    }
+}
+
+impl AsRef<server_base::Context> for Sources {
+    fn as_ref(&self) -> &server_base::Context {
+        &self.base
+    }
+}
+
+impl Sources {
+    pub(crate) fn new(base: server_base::Context, data_dir: &Path) -> Self {
+        let shared = Shared {
+            directory: data_dir.join("git-checkouts"),
+            changed: Notify::new(),
+            signals: Mutex::default(),
+            checkouts: Semaphore::new(MAX_CHECKOUTS),
+            setting: tokio::sync::Mutex::default(),
+        };
+        Self { store: base.store.clone().into(), base, shared: Arc::new(shared) }
+    }
+
+    /// Starts the leader's tasks. `api` serves their calls.
+    pub(crate) fn start(&self, api: Router) {
+        self.supervise("Git sources", &(self.clone(), api), |(sources, api)| sources.follow_all(api));
+        let this = self.clone();
+        server_base::alerts::watch(self, &[Rule::GitSyncFailed], move || this.clone().conditions());
+    }
+
+    /// Keeps one task running for the current version of each source.
+    async fn follow_all(self, api: Router) {
+        // A server that was killed leaves its checkouts behind.
+        let _ = tokio::fs::remove_dir_all(&self.shared.directory).await;
+        let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<_, AbortHandle>::new());
+        loop {
+            let all = match self.all().await {
+                Ok(all) => all,
+                Err(error) => {
+                    tracing::warn!(error = %error_chain(&error), "cannot load the Git sources; retrying");
+                    tokio::time::sleep(Duration::from_secs(10)).await;
+                    continue;
+                }
+            };
+            let is_current = |key: &(String, i64)| all.iter().any(|it| it.key() == *key);
+            for (key, task) in running.extract_if(.., |key, _| !is_current(key)) {
+                task.abort();
+                lock(&self.shared.signals).remove(&key);
+            }
+            for source in all {
+                running.entry(source.key()).or_insert_with(|| {
+                    let (sources, api, name) =
+                        (self.clone(), api.clone(), format!("Git source {}", source.row.name));
+                    let follow = move || follow::run(sources.clone(), api.clone(), source.clone());
+                    tasks.spawn(self.supervisor.run(name, follow))
+                });
+            }
+            while tasks.try_join_next().is_some() {}
+            self.shared.changed.notified().await;
+        }
+    }
+
+    async fn all(&self) -> Result<Vec<StoredSource>, StoreError> {
+        let parse = |row: GitSourceRow| {
+            let corrupt = |_| StoreError::Corrupt("Git source");
+            let settings = serde_json::from_str(&row.settings).map_err(corrupt)?;
+            Ok(StoredSource { settings, status: serde_json::from_str(&row.status).map_err(corrupt)?, row })
+        };
+        self.store.git_sources().await?.into_iter().map(parse).collect()
+    }
+
+    fn signal(&self, source: &StoredSource) -> Arc<Signal> {
+        lock(&self.shared.signals).entry(source.key()).or_default().clone()
+    }
+
+    /// The reasons stay out of alerts: they can quote files and logs.
+    async fn conditions(self) -> Result<Vec<Condition>, StoreError> {
+        let condition = |StoredSource { row, settings, status }: StoredSource| {
+            let (name, commit) = (row.name, short_commit(status.commit.as_deref().unwrap_or_default()));
+            let problem = match status.state() {
+                SourceState::Failed if status.unreachable.is_some() => {
+                    "cannot read its repository".to_owned()
+                }
+                SourceState::Failed => format!("could not deploy commit {commit}"),
+                SourceState::Waiting => format!("needs approval to deploy commit {commit}"),
+                SourceState::Syncing => return Some(Condition::unknown(Rule::GitSyncFailed, name)),
+                SourceState::Deploying | SourceState::Synced | SourceState::Superseded => return None,
+            };
+            let summary = format!("The Git source {name} {problem}; see muster sources show {name}");
+            let owner = settings.project.map_or(Owner::Server, Owner::Project);
+            Some(Condition::new(Rule::GitSyncFailed, name, owner, summary))
+        };
+        Ok(self.all().await?.into_iter().filter_map(condition).collect())
+    }
+}
+
+impl StoredSource {
+    fn key(&self) -> (String, i64) {
+        (self.row.name.clone(), self.row.version)
+    }
+}
+
+fn short_commit(commit: &str) -> &str {
+    commit.get(..12).unwrap_or(commit)
+}
+
+/// Why a commit was not applied.
+#[derive(Debug)]
+enum SyncError {
+    /// The commit is invalid.
+    Permanent(String),
+    /// A failure of the network, the hosts or the server. The next poll retries.
+    Temporary(String),
+    /// A user must approve these effects.
+    NeedsApproval(Vec<String>),
+}
+
+/// A commit that was fetched and is being applied.
+struct Attempt<'a> {
+    calls: &'a calls::LocalApi,
+    settings: &'a SourceSettings,
+    /// For deployments and revisions: the commit and its subject.
+    message: String,
+    /// The effects that a user has approved for this commit.
+    approved: &'a [String],
+    status: &'a mut Status,
+}
+
+impl Attempt<'_> {
+    fn require_approval(&self, reasons: Vec<String>) -> Result<(), SyncError> {
+        match reasons.iter().all(|it| self.approved.contains(it)) {
+            true => Ok(()),
+            false => Err(SyncError::NeedsApproval(reasons)),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Calls the API in this process, on behalf of a source.
+
+use api_base::Problem;
+use axum::Router;
+use axum::body::Body;
+use http::{Method, Request, StatusCode, header};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use server_base::http::caller::Caller;
+use server_base::http::openapi::BASE;
+use tower::ServiceExt as _;
+
+use super::SyncError;
+
+pub(super) struct LocalApi {
+    pub(super) api: Router,
+    pub(super) caller: Caller,
+}
+
+impl LocalApi {
+    /// Returns `None` on 404.
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, SyncError> {
+        self.call(Method::GET, path, Vec::new()).await
+    }
+
+    /// A response without content is read as `null`.
+    pub(super) async fn send<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<T, SyncError> {
+        self.call(method, path, serde_json::to_vec(body).map_err(temporary)?).await
+    }
+
+    pub(super) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<T, SyncError> {
+        self.send(Method::POST, path, body).await
+    }
+
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Vec<u8>,
+    ) -> Result<T, SyncError> {
+        let request = Request::builder()
+            .method(method.clone())
+            .uri(format!("{BASE}{path}"))
+            .header(header::CONTENT_TYPE, "application/json")
+            .extension(self.caller.clone());
+        let Ok(response) = self.api.clone().oneshot(request.body(Body::from(body)).map_err(temporary)?).await;
+        let status = response.status();
+        let bytes = axum::body::to_bytes(response.into_body(), usize::MAX).await.map_err(temporary)?;
+        if status == StatusCode::NO_CONTENT || (status == StatusCode::NOT_FOUND && method == Method::GET) {
+            return serde_json::from_str("null").map_err(temporary);
+        }
+        if status.is_success() {
+            return serde_json::from_slice(&bytes).map_err(temporary);
+        }
+        let detail =
+            serde_json::from_slice::<Problem>(&bytes).map_or_else(|_| status.to_string(), |it| it.detail);
+        let is_transient = status.is_server_error() || matches!(status.as_u16(), 409 | 412);
+        Err(if is_transient { SyncError::Temporary(detail) } else { SyncError::Permanent(detail) })
+    }
+}
+
+pub(super) fn temporary(error: impl std::fmt::Display) -> SyncError {
+    SyncError::Temporary(error.to_string())
+}

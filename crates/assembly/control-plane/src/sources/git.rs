@@ -1,0 +1,227 @@
+//! Runs the `git` program in a new, empty repository, without hooks, submodules, redirects, local transports or any
+//! configuration of this machine. Credentials reach it through its environment or a private file, never as arguments.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hosting_api::services::git::SourceSettings;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use tempfile::TempDir;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::process::Command;
+
+use super::SyncError;
+use super::settings::Credentials;
+
+/// Maximum size of a commit in bytes, both as fetched and as checked out.
+const MAX_BYTES: u64 = 512 << 20;
+/// Maximum output of a command in bytes, which bounds the number of files.
+const MAX_OUTPUT: u64 = 32 << 20;
+const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
+const FETCH_TIMEOUT: Duration = Duration::from_mins(10);
+
+const INHERITED: [&str; 5] = ["PATH", "HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"];
+const CONFIG: [(&str, &str); 7] = [
+    ("core.hooksPath", "/dev/null"),
+    ("http.followRedirects", "false"),
+    ("transfer.fsckObjects", "true"),
+    ("fetch.unpackLimit", "1"),
+    ("fetch.recurseSubmodules", "false"),
+    ("gc.auto", "0"),
+    ("maintenance.auto", "false"),
+];
+/// The files are named relative to the working directory, so that no path needs quoting.
+const SSH: &str = "ssh -F /dev/null -i key -o IdentitiesOnly=yes -o IdentityAgent=none -o BatchMode=yes \
+    -o StrictHostKeyChecking=yes -o UserKnownHostsFile=known_hosts -o GlobalKnownHostsFile=/dev/null \
+    -o UpdateHostKeys=no";
+
+/// A temporary directory with what `git` needs to reach one repository.
+pub(super) struct Git<'a> {
+    directory: TempDir,
+    settings: &'a SourceSettings,
+    credentials: &'a Credentials,
+}
+
+/// The files of a commit. They are deleted when it is dropped.
+pub(super) struct Checkout {
+    _directory: TempDir,
+    /// Canonical.
+    pub(super) root: PathBuf,
+    pub(super) commit: String,
+    pub(super) subject: String,
+}
+
+/// Kills `git` and its helper processes on drop.
+struct ProcessGroup(Option<Pid>);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if let Some(leader) = self.0 {
+            let _ = killpg(leader, Signal::SIGKILL);
+        }
+    }
+}
+
+impl<'a> Git<'a> {
+    pub(super) fn new(
+        parent: &Path,
+        settings: &'a SourceSettings,
+        credentials: &'a Credentials,
+    ) -> Result<Self, String> {
+        let prepare = || {
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
+            let directory = tempfile::tempdir_in(parent.canonicalize()?)?;
+            let files =
+                [("key", &credentials.ssh_key), ("known_hosts", &settings.known_hosts), ("ca", &settings.ca)];
+            for (name, text) in files.iter().filter_map(|(name, text)| Some((name, text.as_ref()?))) {
+                let path = directory.path().join(name);
+                writeln!(fs::File::options().write(true).create_new(true).mode(0o600).open(path)?, "{text}")?;
+            }
+            fs::create_dir(directory.path().join("files"))?;
+            io::Result::Ok(Self { directory, settings, credentials })
+        };
+        prepare().map_err(|error| format!("cannot write to {}: {error}", parent.display()))
+    }
+
+    /// The commit at the tip of the branch.
+    pub(super) async fn head(&self) -> Result<String, String> {
+        let branch = format!("refs/heads/{}", self.settings.branch);
+        let listed = self.run(&["ls-remote", "--", &self.settings.url, &branch], QUERY_TIMEOUT).await?;
+        let found = listed.lines().filter_map(|line| line.split_once('\t')).find(|(_, name)| *name == branch);
+        found
+            .map(|(commit, _)| commit.to_owned())
+            .ok_or_else(|| format!("the repository has no branch {}", self.settings.branch))
+    }
+
+    /// Fetches the tip of the branch. `head` is the result of `Self::head`; its length determines the hash function.
+    pub(super) async fn check_out(self, head: &str) -> Result<Checkout, SyncError> {
+        let format = if head.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
+        self.run(&["init", "--quiet", "--bare", "--template=", format], QUERY_TIMEOUT)
+            .await
+            .map_err(SyncError::Temporary)?;
+        let branch = format!("refs/heads/{}", self.settings.branch);
+        let fetch = ["fetch", "--quiet", "--depth=1", "--no-tags", "--", &self.settings.url, &branch];
+        let too_large = || SyncError::Permanent(format!("the commit is larger than {} MiB", MAX_BYTES >> 20));
+        tokio::select! {
+            fetched = self.run(&fetch, FETCH_TIMEOUT) => drop(fetched.map_err(SyncError::Temporary)?),
+            () = self.until_too_large() => return Err(too_large()),
+        }
+        let sizes = self
+            .run(&["ls-tree", "-r", "-t", "-l", "FETCH_HEAD"], QUERY_TIMEOUT)
+            .await
+            .map_err(SyncError::Permanent)?;
+        let sizes = sizes.lines().filter_map(|line| line.split_whitespace().nth(3)?.parse().ok());
+        if sizes.fold(0, u64::saturating_add) > MAX_BYTES {
+            return Err(too_large());
+        }
+        let unpack = ["--work-tree=files", "read-tree", "--reset", "-u", "FETCH_HEAD"];
+        self.run(&unpack, FETCH_TIMEOUT).await.map_err(SyncError::Temporary)?;
+        let line = self
+            .run(&["log", "-1", "--format=%H %s", "FETCH_HEAD"], QUERY_TIMEOUT)
+            .await
+            .map_err(SyncError::Permanent)?;
+        let (commit, subject) = line.split_once(' ').unwrap_or((&line, ""));
+        Ok(Checkout {
+            root: self.directory.path().join("files"),
+            commit: commit.to_owned(),
+            subject: subject.chars().filter(|it| !model::name::is_invisible(*it)).take(100).collect(),
+            _directory: self.directory,
+        })
+    }
+
+    async fn until_too_large(&self) {
+        let packs = self.directory.path().join("git/objects/pack");
+        let size = || {
+            let files = fs::read_dir(&packs).into_iter().flatten().flatten();
+            files.filter_map(|it| Some(it.metadata().ok()?.len())).sum::<u64>()
+        };
+        while size() <= MAX_BYTES {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    fn command(&self) -> Command {
+        let (mut command, directory) = (Command::new("git"), self.directory.path());
+        command.env_clear().current_dir(directory);
+        command.envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        command.env("HOME", directory).env("GIT_DIR", directory.join("git")).envs([
+            ("LC_ALL", "C"),
+            ("GIT_CONFIG_NOSYSTEM", "1"),
+            ("GIT_ATTR_NOSYSTEM", "1"),
+            ("GIT_TERMINAL_PROMPT", "0"),
+            ("GIT_ALLOW_PROTOCOL", "https:http:ssh"),
+            ("GIT_SSH_COMMAND", SSH),
+        ]);
+        let own_ca = self.settings.ca.as_ref().map(|_| directory.join("ca").into_os_string());
+        command.envs(own_ca.or_else(|| std::env::var_os("SSL_CERT_FILE")).map(|it| ("GIT_SSL_CAINFO", it)));
+        let header = self.basic_auth().map(|it| format!("Authorization: Basic {it}"));
+        let config: Vec<_> =
+            CONFIG.into_iter().chain(header.as_deref().map(|it| ("http.extraHeader", it))).collect();
+        command.env("GIT_CONFIG_COUNT", config.len().to_string());
+        for (index, (key, value)) in config.into_iter().enumerate() {
+            command
+                .env(format!("GIT_CONFIG_KEY_{index}"), key)
+                .env(format!("GIT_CONFIG_VALUE_{index}"), value);
+        }
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+        command
+    }
+
+    fn basic_auth(&self) -> Option<String> {
+        let user = self.settings.username.as_deref().unwrap_or("git");
+        Some(STANDARD.encode(format!("{user}:{}", self.credentials.token.as_ref()?)))
+    }
+
+    /// Returns the standard output.
+    async fn run(&self, arguments: &[&str], limit: Duration) -> Result<String, String> {
+        let mut child = self.command().args(arguments).spawn().map_err(|error| {
+            format!("cannot run git: {error}; the server needs Git 2.31 or newer, and ssh for SSH URLs")
+        })?;
+        let mut group = ProcessGroup(child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw));
+        let (out, err) = (child.stdout.take(), child.stderr.take());
+        let ended = async {
+            let (out, err) = tokio::try_join!(read(out), read(err))?;
+            io::Result::Ok((child.wait().await?, out, err))
+        };
+        let ended = tokio::time::timeout(limit, ended).await;
+        let ended = ended.map_err(|_| format!("git did not finish within {} seconds", limit.as_secs()))?;
+        let (status, out, err) = ended.map_err(|error| format!("git failed: {error}"))?;
+        // The process has exited, so its ID may be reused.
+        group.0 = None;
+        if status.success() { Ok(out) } else { Err(self.explain(err)) }
+    }
+
+    fn explain(&self, mut text: String) -> String {
+        for secret in self.basic_auth().iter().chain(&self.credentials.token) {
+            text = text.replace(secret, "***");
+        }
+        if text.contains("could not read Username") {
+            return "the repository requires a token, or refused the one that is set".to_owned();
+        }
+        if text.contains("Host key verification failed") {
+            return "the SSH server's host key is not among the source's known hosts".to_owned();
+        }
+        let words: Vec<_> = text.split_whitespace().collect();
+        format!(
+            "git: {}",
+            words.join(" ").chars().filter(|it| !it.is_control()).take(500).collect::<String>()
+        )
+    }
+}
+
+async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    if let Some(pipe) = pipe
+        && pipe.take(MAX_OUTPUT).read_to_end(&mut bytes).await? as u64 == MAX_OUTPUT
+    {
+        return Err(io::Error::other("the commit has too many files"));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}

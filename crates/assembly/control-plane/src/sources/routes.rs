@@ -1,0 +1,232 @@
+//! The routes of /api/v1/sources: settings, status, and requests to sync or approve. The push hook is in `hook`.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use hosting_api::services::git::{ApproveCommit, SavedSource, SetSource, Source, SourceList};
+use hosting_model::states::SourceState;
+use hosting_store::git_sources::GitSourceRow;
+use model::Role;
+use serde_json::json;
+use server_base::http::caller::Caller;
+use server_base::http::openapi::BASE;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, PathPart};
+use server_base::{clock, lock, random};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::settings::{self, Credentials};
+use super::{Approval, Sources, Status, StoredSource, hook};
+
+const MAX_SOURCES: usize = 500;
+
+pub(crate) fn router() -> OpenApiRouter<Sources> {
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(show, set, remove))
+        .routes(routes!(sync))
+        .routes(routes!(approve))
+        .routes(routes!(hook::receive))
+}
+
+/// Lists the Git sources.
+#[utoipa::path(get, path = "/sources", operation_id = "list_sources", tag = "sources",
+    responses((status = OK, description = "The sources, sorted by name.", body = SourceList)))]
+async fn list(State(sources): State<Sources>, caller: Caller) -> Result<Json<SourceList>, ApiError> {
+    let list =
+        SourceList { items: sources.all().await?.iter().map(|it| describe(&sources, &caller, it)).collect() };
+    Ok(Json(list))
+}
+
+/// Shows a Git source.
+#[utoipa::path(get, path = "/sources/{name}", operation_id = "show_source", tag = "sources",
+    params(("name" = String, Path, description = "The source's name.")),
+    responses((status = OK, description = "The source.", body = Source)))]
+async fn show(
+    State(sources): State<Sources>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<Source>, ApiError> {
+    let source = find(&sources, &name).await?;
+    // A requested sync that ended during that read has stored a newer status.
+    let was_busy = is_busy(&sources, &source);
+    let mut response = describe(&sources, &caller, &find(&sources, &name).await?);
+    if was_busy {
+        response.state = SourceState::Syncing.into();
+    }
+    Ok(Json(response))
+}
+
+/// Creates a Git source or replaces its settings, and syncs it. Whoever can push to the branch can then deploy.
+/// Requires an administrator's session.
+#[utoipa::path(put, path = "/sources/{name}", operation_id = "set_source", tag = "sources", request_body = SetSource,
+    params(("name" = String, Path, description = "The source's name.")),
+    responses((status = OK, description = "The source.", body = SavedSource)))]
+async fn set(
+    State(sources): State<Sources>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    Body(mut new): Body<SetSource>,
+) -> Result<Json<SavedSource>, ApiError> {
+    caller.require(Role::Admin)?;
+    caller.require_session()?;
+    settings::complete(&name, &mut new.settings)?;
+    let _setting = sources.shared.setting.lock().await;
+    let (mut old, others): (Vec<_>, Vec<_>) =
+        sources.all().await?.into_iter().partition(|it| it.row.name == name);
+    let (old, project) = (old.pop(), &new.settings.project);
+    if let Some(other) = others.iter().find(|it| project.is_some() && it.settings.project == *project) {
+        return Err(ApiError::conflict(format!(
+            "the source {} already deploys this project",
+            other.row.name
+        )));
+    }
+    if others.len() >= MAX_SOURCES {
+        return Err(ApiError::conflict(format!("there can be at most {MAX_SOURCES} sources")));
+    }
+    let mut credentials = Credentials::default();
+    if let Some(old) = &old {
+        let stored = Credentials::open(&sources.sealer, &old.row)?;
+        // Credentials never follow a source to another address.
+        credentials = if old.settings.url == new.settings.url {
+            stored
+        } else {
+            Credentials { hook_secret: stored.hook_secret, ..credentials }
+        };
+    }
+    credentials.update(&new)?;
+    let mut saved = SavedSource::default();
+    if old.is_none() || new.new_hook_secret {
+        credentials.hook_secret = hex::encode(random::bytes::<32>().map_err(|it| ApiError::internal(&it))?);
+        saved.secret = Some(credentials.hook_secret.clone());
+    }
+    let version = old.as_ref().map_or(0, |it| it.row.version + 1).max(clock::now().0);
+    let Status { synced_commit, uploads, .. } =
+        old.filter(|it| it.settings.project == *project).map(|it| it.status).unwrap_or_default();
+    let (settings, status) = (new.settings, Status { synced_commit, uploads, ..Status::default() });
+    let row = GitSourceRow {
+        sealed: credentials.seal(&sources.sealer, &name)?,
+        settings: json!(settings).to_string(),
+        status: json!(status).to_string(),
+        name,
+        version,
+    };
+    let details = json!({ "url": settings.url, "branch": settings.branch, "path": settings.path, "kind": settings.kind,
+        "project": settings.project });
+    let entry = caller.entry("source.set", format!("source/{}", row.name)).with(None, Some(details));
+    sources.store.put_git_source(row.clone(), entry).await?;
+    sources.shared.changed.notify_one();
+    saved.source = describe(&sources, &caller, &StoredSource { row, settings, status });
+    Ok(Json(saved))
+}
+
+/// Removes a Git source. What it deployed keeps running. Requires the admin role.
+#[utoipa::path(delete, path = "/sources/{name}", operation_id = "remove_source", tag = "sources",
+    params(("name" = String, Path, description = "The source's name.")),
+    responses((status = NO_CONTENT, description = "Removed.")))]
+async fn remove(
+    State(sources): State<Sources>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    let entry = caller.entry("source.remove", format!("source/{name}"));
+    if !sources.store.remove_git_source(name.clone(), entry).await? {
+        return Err(not_found(&name));
+    }
+    sources.shared.changed.notify_one();
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Applies the tip of the branch now, even if it was applied or failed before. Requires the operator role.
+#[utoipa::path(post, path = "/sources/{name}/sync", operation_id = "sync_source", tag = "sources",
+    params(("name" = String, Path, description = "The source's name.")),
+    responses((status = OK, description = "The sync has started.", body = Source)))]
+async fn sync(
+    State(sources): State<Sources>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<Source>, ApiError> {
+    caller.require(Role::Operator)?;
+    let source = find(&sources, &name).await?;
+    sources.store.record_action(caller.entry("source.request-sync", format!("source/{name}"))).await?;
+    Ok(Json(request_sync(&sources, &caller, &source, None)))
+}
+
+/// Approves the listed effects of the waiting commit. It waits again if its plan has gained other effects. Requires an
+/// operator's session.
+#[utoipa::path(post, path = "/sources/{name}/approve", operation_id = "approve_commit", tag = "sources",
+    request_body = ApproveCommit, params(("name" = String, Path, description = "The source's name.")),
+    responses((status = OK, description = "The sync has started.", body = Source)))]
+async fn approve(
+    State(sources): State<Sources>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    Body(body): Body<ApproveCommit>,
+) -> Result<Json<Source>, ApiError> {
+    caller.require(Role::Operator)?;
+    caller.session()?;
+    let source = find(&sources, &name).await?;
+    if source.status.state() != SourceState::Waiting || source.status.commit.as_ref() != Some(&body.commit) {
+        let text = format!("that commit is not waiting for approval; see muster sources show {name}");
+        return Err(ApiError::conflict(text));
+    }
+    let approval = Approval { commit: body.commit, reasons: source.status.reasons.clone() };
+    let details = json!({ "commit": approval.commit, "effects": approval.reasons });
+    let entry = caller.entry("source.approve", format!("source/{name}")).with(None, Some(details));
+    sources.store.record_action(entry).await?;
+    Ok(Json(request_sync(&sources, &caller, &source, Some(approval))))
+}
+
+/// A plain request does not withdraw an approval that is queued.
+fn request_sync(
+    sources: &Sources,
+    caller: &Caller,
+    source: &StoredSource,
+    approval: Option<Approval>,
+) -> Source {
+    let signal = sources.signal(source);
+    let mut live = lock(&signal.live);
+    live.requested = approval.or(live.requested.take()).or(Some(Approval::default()));
+    drop(live);
+    signal.wake.notify_one();
+    let mut response = describe(sources, caller, source);
+    response.state = SourceState::Syncing.into();
+    response
+}
+
+async fn find(sources: &Sources, name: &str) -> Result<StoredSource, ApiError> {
+    sources.all().await?.into_iter().find(|it| it.row.name == name).ok_or_else(|| not_found(name))
+}
+
+fn not_found(name: &str) -> ApiError {
+    ApiError::not_found(format!("there is no source {name}"))
+}
+
+fn is_busy(sources: &Sources, source: &StoredSource) -> bool {
+    let signal = sources.signal(source);
+    let live = lock(&signal.live);
+    live.is_busy || live.requested.is_some()
+}
+
+fn describe(sources: &Sources, caller: &Caller, source: &StoredSource) -> Source {
+    let (mut response, status) = (Source::default(), source.status.clone());
+    response.state = if is_busy(sources, source) { SourceState::Syncing } else { status.state() }.into();
+    response.name = source.row.name.clone();
+    response.settings = source.settings.clone();
+    response.commit = status.commit;
+    response.subject = status.subject;
+    response.synced_commit = status.synced_commit;
+
+    // Reasons and warnings can quote files and variable values.
+    if caller.role() >= Role::Operator {
+        response.reasons = status.unreachable.map_or(status.reasons, |it| vec![it]);
+        response.warnings = status.warnings;
+    }
+    response.deployment = status.deployment;
+    response.assignments = status.assignments.into_iter().map(|(id, _)| id).collect();
+    response.checked_at = lock(&sources.signal(source).live).checked_at.map(clock::rfc3339);
+    response.hook_url = format!("{}{BASE}/sources/{}/hook", sources.info.public_url, response.name);
+    response
+}

@@ -1,0 +1,120 @@
+//! Checks a source's settings, so that nothing in them can become an option of `git` or `ssh`, and seals its credentials.
+
+use std::net::IpAddr;
+use std::path::{Component, Path};
+
+use hosting_api::services::git::{SetSource, SourceSettings};
+use hosting_model::states::SourceKind;
+use hosting_store::git_sources::GitSourceRow;
+use serde::{Deserialize, Serialize};
+use server_base::http::problem::ApiError;
+use server_base::secrets::Sealer;
+use store::SealedSecret;
+
+/// The secrets of a source.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Credentials {
+    pub(super) token: Option<String>,
+    pub(super) ssh_key: Option<String>,
+    pub(super) hook_secret: String,
+}
+
+impl Credentials {
+    pub(super) fn open(sealer: &Sealer, row: &GitSourceRow) -> Result<Self, ApiError> {
+        let bytes = sealer.open(&format!("git-source/{}", row.name), &row.sealed);
+        serde_json::from_slice(&bytes.map_err(|it| ApiError::internal(&it))?)
+            .map_err(|it| ApiError::internal(&it))
+    }
+
+    pub(super) fn seal(&self, sealer: &Sealer, name: &str) -> Result<SealedSecret, ApiError> {
+        let bytes = serde_json::to_vec(self).map_err(|it| ApiError::internal(&it))?;
+        sealer.seal(&format!("git-source/{name}"), &bytes).map_err(|it| ApiError::internal(&it))
+    }
+
+    /// Applies the credentials of a request, and checks that they suit its URL.
+    pub(super) fn update(&mut self, new: &SetSource) -> Result<(), ApiError> {
+        for (stored, given) in [(&mut self.token, &new.token), (&mut self.ssh_key, &new.ssh_key)] {
+            if let Some(given) = given.as_deref().map(str::trim) {
+                *stored = (!given.is_empty()).then(|| given.replace("\r\n", "\n"));
+            }
+        }
+        let is_ssh = is_ssh(&new.settings.url)?;
+        let has_key = self.ssh_key.as_ref().is_some_and(|it| it.contains("PRIVATE KEY"));
+        require(is_ssh || self.ssh_key.is_none(), "ssh_key", "an SSH key needs an SSH URL")?;
+        require(!is_ssh || self.token.is_none(), "token", "a token needs an HTTPS URL")?;
+        require(!is_ssh || has_key, "ssh_key", "an SSH URL needs the private half of a deploy key")?;
+        let has_host_keys = new.settings.known_hosts.as_ref().is_some_and(|it| !it.trim().is_empty());
+        require(
+            !is_ssh || has_host_keys,
+            "known_hosts",
+            "an SSH URL needs the server's host keys; see ssh-keyscan",
+        )
+    }
+}
+
+fn require(condition: bool, field: &str, text: &str) -> Result<(), ApiError> {
+    if condition { Ok(()) } else { Err(ApiError::unprocessable(Some(field.to_owned()), text)) }
+}
+
+/// Checks everything but the URL and the credentials, and fills in the project's name.
+pub(super) fn complete(name: &str, settings: &mut SourceSettings) -> Result<(), ApiError> {
+    const NAME: &str =
+        "a name must be at most 55 lowercase letters and digits, with _ and - allowed in between";
+    require(hosting_model::service::is_name(name), "name", NAME)?;
+    match SourceKind::of(&settings.kind) {
+        Some(SourceKind::Project) => {
+            let project = settings.project.get_or_insert_with(|| name.to_owned());
+            require(hosting_model::service::is_name(project), "project", NAME)?;
+        }
+        Some(SourceKind::Configs) => {
+            let is_bare =
+                settings.project.is_none() && settings.files.is_empty() && settings.profiles.is_empty();
+            require(is_bare, "kind", "project, files and profiles apply only to a Compose project")?;
+        }
+        None => require(false, "kind", "the kind must be project or configs")?,
+    }
+    let branch = &settings.branch;
+    let is_branch = (1..=200).contains(&branch.len())
+        && !branch.contains("..")
+        && branch.chars().all(|it| it.is_alphanumeric() || "._-/+".contains(it));
+    require(is_branch, "branch", "a branch name must consist of letters, digits and . _ - / +")?;
+    let is_inside = |path: &String| {
+        Path::new(path).components().all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
+    };
+    require(
+        is_inside(&settings.path),
+        "path",
+        "the path must be relative to the repository's root, without ..",
+    )?;
+    require(settings.files.iter().all(is_inside), "files", "files must be relative to the path, without ..")?;
+    let is_period = matches!(settings.poll_seconds, 0 | 5..=86_400);
+    require(is_period, "poll_seconds", "the poll interval must be 5 seconds to 1 day, or 0 for none")
+}
+
+/// Whether a URL is for SSH rather than HTTP. Any other is refused.
+fn is_ssh(url: &str) -> Result<bool, ApiError> {
+    const FORMS: &str = "use https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH";
+    let (scheme, authority, path) = match url.split_once("://") {
+        Some((scheme, rest)) => {
+            rest.split_once('/').map_or((scheme, rest, ""), |(host, path)| (scheme, host, path))
+        }
+        None => url.split_once(':').map_or(("", "", ""), |(host, path)| ("ssh", host, path)),
+    };
+    let (user, host) = authority.split_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
+    let consists = |text: &str, others: &str| {
+        !text.is_empty()
+            && !text.starts_with('-')
+            && text.chars().all(|it| it.is_ascii_alphanumeric() || others.contains(it))
+    };
+    require(url.len() <= 2000 && consists(host, ".-_:[]") && consists(path, "._-/~%+@"), "url", FORMS)?;
+    if scheme == "ssh" {
+        return require(user.is_some_and(|it| consists(it, "._-")), "url", FORMS).map(|()| true);
+    }
+    require(matches!(scheme, "https" | "http"), "url", FORMS)?;
+    require(user.is_none(), "url", "the URL must not contain credentials; give the token separately")?;
+    let name = host.rsplit_once(':').filter(|_| !host.ends_with(']')).map_or(host, |(name, _)| name);
+    let is_loopback = name == "localhost"
+        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|it| it.is_loopback());
+    let text = "plain HTTP would let the network change what is deployed; use HTTPS or SSH";
+    require(scheme == "https" || is_loopback, "url", text).map(|()| false)
+}

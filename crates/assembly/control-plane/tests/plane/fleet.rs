@@ -1,0 +1,40 @@
+//! Tests of fleet management, and their helpers: operator logins, and agents that apply every offer.
+
+mod bridge;
+mod config_secrets;
+pub(crate) mod configs;
+mod connections;
+mod enrolment;
+mod flapping_and_drift;
+mod history;
+mod inventory;
+mod labels;
+mod layers;
+mod limits;
+pub(crate) mod offers;
+mod packages;
+mod persistence;
+mod revisions;
+pub(crate) mod rollout_gates;
+mod rollout_status;
+pub(crate) mod telemetry_gate;
+mod trust;
+
+use testkit::{Operator, SimAgent};
+
+use crate::world::World;
+
+/// Logs in as the administrator.
+pub(crate) async fn operator(world: &World, password: &str) -> Operator {
+    Operator::log_in(world.console, "admin", password).await
+}
+
+/// Logs in as the administrator with the first-start password.
+pub(crate) async fn first_admin(world: &World) -> Operator {
+    operator(world, &world.first.admin_password.clone().unwrap()).await
+}
+
+/// Starts an agent that applies every offer.
+pub(crate) fn agent(world: &World, token: &str, number: u32) -> SimAgent {
+    SimAgent::start(world.opamp, token, number, None)
+}

@@ -1,0 +1,59 @@
+//! Renewal and expiry on a virtual clock.
+
+use fleet_model::trust::{Action, Approval, Denied, Issued, Origin, Policy, Presented, Record};
+use model::{TokenHash, UnixMillis};
+
+use crate::world::uid;
+
+const ANONYMOUS: Presented = Presented::Shared(Origin::Anonymous);
+
+fn day(number: i64) -> UnixMillis {
+    UnixMillis(number * 86_400_000)
+}
+
+/// Issues a credential if one is due.
+fn issue(record: &mut Record, now: UnixMillis) -> Option<Presented> {
+    let order = record.order(&Policy::default(), true, now)?;
+    record.add(Issued {
+        serial: 0,
+        fingerprint: TokenHash([0; 32]),
+        certificate: Some((1, String::new())),
+        csr_key: order.csr_key,
+        sealed: None,
+        issued_at: now,
+        expires_at: now.after(order.lifetime),
+        in_use: false,
+        old: false,
+    });
+    Some(Presented::Own { owner: record.uid, serial: record.serial })
+}
+
+#[test]
+fn a_credential_is_renewed_at_two_thirds_and_an_expired_one_needs_approval_again() {
+    let mut record = Record::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
+    record.request(b"key", ANONYMOUS, &Policy::default());
+    assert_eq!(issue(&mut record, day(0)), None);
+    record.decide(Action::Approve, "admin", day(0));
+    let first = issue(&mut record, day(0)).unwrap();
+    record.confirm(first);
+    assert_eq!((record.next_deadline(day(0)), issue(&mut record, day(59))), (Some(day(60)), None));
+
+    let second = issue(&mut record, day(60)).unwrap();
+    assert_eq!(record.presented(second).unwrap().csr_key.as_deref(), Some(&b"key"[..]));
+    assert_eq!((record.check(first, day(89)), record.check(first, day(90))), (Ok(()), Err(Denied::Expired)));
+    record.confirm(second);
+    assert_eq!(record.check(first, day(61)), Err(Denied::Expired));
+    assert_eq!(record.admit(ANONYMOUS, day(149)), Err(Denied::Registered));
+    assert_eq!((record.admit(ANONYMOUS, day(150)), record.approval), (Ok(()), Approval::Pending));
+}
+
+#[test]
+fn approving_an_anonymous_csr_approves_no_other_key() {
+    let mut record = Record::new(uid(1), Origin::Anonymous, Approval::Pending, day(0));
+    record.request(b"key", ANONYMOUS, &Policy::default());
+    record.decide(Action::Approve, "admin", day(0));
+    record.request(b"other", ANONYMOUS, &Policy::default());
+    assert_eq!(issue(&mut record, day(0)), None);
+    record.decide(Action::Reject, "admin", day(0));
+    assert_eq!(issue(&mut record, day(0)), None, "nor a generated one");
+}

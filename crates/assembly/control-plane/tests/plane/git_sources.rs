@@ -1,0 +1,299 @@
+//! Git sources, against `git http-backend` behind a server that requires a token.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use axum::body::Bytes;
+use axum::http::{HeaderMap, Method, Uri};
+use axum::response::Response;
+use host_proto::message::DockerFacts;
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use testkit::{HelloOptions, ImageBehavior, Machine, poll_until_some, within};
+
+use crate::hosting::hosts::{Api, start_host_with};
+use crate::world::World;
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+const TOKEN: &str = "token-of-the-repository";
+
+struct Repository {
+    dir: tempfile::TempDir,
+    url: String,
+}
+
+impl Repository {
+    async fn serve() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (url, root) = (format!("http://{}/.git", listener.local_addr().unwrap()), dir.path().to_owned());
+        let handler = async move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
+            tokio::task::spawn_blocking(move || backend(&root, &method, &uri, &headers, &body)).await.unwrap()
+        };
+        tokio::spawn(axum::serve(listener, axum::Router::new().fallback(handler)).into_future());
+        let this = Self { dir, url };
+        this.git(&["init", "-q", "-b", "main"]);
+        this
+    }
+
+    fn git(&self, arguments: &[&str]) -> String {
+        let identity = ["-c", "user.name=Test", "-c", "user.email=test@example.com"];
+        let output = git(self.dir.path()).args(identity).args(arguments).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn commit(&self, files: &[(&str, &str)]) -> String {
+        for (name, text) in files {
+            std::fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+            std::fs::write(self.path(name), text).unwrap();
+        }
+        self.git(&["add", "-A"]);
+        self.git(&["commit", "-q", "--allow-empty", "-m", "Change it"]);
+        self.git(&["rev-parse", "HEAD"])
+    }
+}
+
+fn git(directory: &Path) -> Command {
+    let mut command = Command::new("git");
+    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).env("GIT_CONFIG_NOSYSTEM", "1");
+    command.current_dir(directory);
+    command
+}
+
+fn backend(root: &Path, method: &Method, uri: &Uri, headers: &HeaderMap, body: &Bytes) -> Response {
+    use std::io::{Seek as _, Write as _};
+
+    use base64::Engine as _;
+    let header = |name| headers.get(name).map_or("", |it| it.to_str().unwrap());
+    let expected = base64::engine::general_purpose::STANDARD.encode(format!("git:{TOKEN}"));
+    if header("authorization") != format!("Basic {expected}") {
+        return Response::builder().status(401).header("www-authenticate", "Basic").body("".into()).unwrap();
+    }
+    let mut input = tempfile::tempfile().unwrap();
+    input.write_all(body).and_then(|()| input.rewind()).unwrap();
+    let variables = [
+        ("GIT_PROJECT_ROOT", root.to_str().unwrap()),
+        ("GIT_HTTP_EXPORT_ALL", "1"),
+        ("REQUEST_METHOD", method.as_str()),
+        ("PATH_INFO", uri.path()),
+        ("QUERY_STRING", uri.query().unwrap_or_default()),
+        ("CONTENT_TYPE", header("content-type")),
+    ];
+    let output = git(root).arg("http-backend").envs(variables).stdin(input).output().unwrap().stdout;
+    let end = output.windows(4).position(|it| it == b"\r\n\r\n").unwrap();
+    let kind =
+        str::from_utf8(&output[..end]).unwrap().lines().find_map(|it| it.strip_prefix("Content-Type: "));
+    Response::builder().header("content-type", kind.unwrap()).body(output[end + 4..].to_vec().into()).unwrap()
+}
+
+/// Sets the source `shop`, which does not poll, and returns the secret of its hook.
+async fn set(api: &Api<'_>, repository: &Repository, kind: &str) -> String {
+    let settings = json!({ "url": repository.url, "path": "app", "kind": kind, "poll_seconds": 0 });
+    let (status, saved) =
+        api.call("PUT", "/sources/shop", Some(json!({ "settings": settings, "token": TOKEN }))).await;
+    assert_eq!(status, StatusCode::OK, "{saved}");
+    saved["secret"].as_str().unwrap().to_owned()
+}
+
+/// Waits for the outcome of a commit, which must be `state` with a reason that contains `reason`.
+async fn outcome(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
+    let source = poll_until_some(async || {
+        let (_, source) = api.call("GET", "/sources/shop", None).await;
+        let is_running = source["state"] == "syncing" || source["state"] == "deploying";
+        (source["commit"] == commit && !is_running).then_some(source)
+    });
+    let source = within(TIMEOUT, "the outcome of a commit", source).await;
+    assert!(source["state"] == state && source["reasons"].to_string().contains(reason), "{source}");
+    source
+}
+
+async fn sync(api: &Api<'_>, commit: &str, state: &str, reason: &str) -> Value {
+    assert_eq!(api.call("POST", "/sources/shop/sync", None).await.0, StatusCode::OK);
+    outcome(api, commit, state, reason).await
+}
+
+async fn deployments(api: &Api<'_>) -> Vec<Value> {
+    api.call("GET", "/deployments", None).await.1["items"].as_array().unwrap().clone()
+}
+
+fn compose(image: &str, more: &str) -> String {
+    format!("services:\n  web: {{image: '{image}', {more}}}\n")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_kind_of_signed_hook_deploys_a_commit_and_a_broken_commit_changes_nothing() {
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let world = World::start(dir.path()).await;
+    let api = Api::admin(&world).await;
+    let (_, _, host) = api.live_host("h1").await;
+    api.call("PATCH", "/projects/shop/variables", Some(json!({ "variables": { "KEY": "stored" } }))).await;
+    let file = compose("web:${TAG}", "environment: {KEY: '${KEY:?}', OWN: '${PATH:-unset}'}");
+    let first = repository.commit(&[("app/compose.yaml", &file), ("app/.env", "TAG=0")]);
+    let secret = set(&api, &repository, "project").await;
+    outcome(&api, &first, "synced", "").await;
+    let env = host.observed.lock().unwrap().last().replicas[0].env.clone();
+    assert_eq!((env["KEY"].expose(), env["OWN"].expose()), ("stored", "unset"));
+
+    let signature = hex::encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), b"{}"));
+    let proofs = [
+        ("x-hub-signature-256", format!("sha256={signature}")),
+        ("x-gitea-signature", signature),
+        ("x-gitlab-token", secret.clone()),
+    ];
+    let hook = async |header: &str, proof: &str| {
+        let request = reqwest::Client::new().post(format!("{}/api/v1/sources/shop/hook", world.url()));
+        request.header(header, proof).body("{}").send().await.unwrap().status()
+    };
+    for (tag, (header, proof)) in (1..).zip(proofs) {
+        let commit = repository.commit(&[("app/.env", &format!("TAG={tag}"))]);
+        assert_eq!(hook(header, &proof[1..]).await, StatusCode::NOT_FOUND);
+        assert_eq!(hook(header, &proof).await, StatusCode::NO_CONTENT);
+        outcome(&api, &commit, "synced", "").await;
+        let latest = deployments(&api).await.remove(0);
+        assert_eq!(latest["message"], format!("commit {}: Change it", &commit[..12]));
+        assert_eq!(latest["created_by"], "source/shop");
+    }
+
+    sync(&api, &repository.commit(&[("app/compose.yaml", "services: [")]), "failed", "app/compose.yaml:")
+        .await;
+    let alerts = async || api.call("GET", "/alerts", None).await.1.to_string().contains("git_sync_failed");
+    std::fs::remove_file(repository.path("app/compose.yaml")).unwrap();
+    sync(&api, &repository.commit(&[]), "failed", "no compose.yaml found in /app").await;
+    assert_eq!((deployments(&api).await.len(), api.service("web").await.image.as_str()), (4, "web:3"));
+    host.observed
+        .lock()
+        .unwrap()
+        .image_behaviors
+        .insert("docker.io/library/web:4".to_owned(), ImageBehavior::NoImage);
+    let commit = repository.commit(&[("app/compose.yaml", &file), ("app/.env", "TAG=4")]);
+    sync(&api, &commit, "failed", "rolled back").await;
+    api.call("PATCH", "/alert-rules/git_sync_failed", Some(json!({ "delay_seconds": 1 }))).await;
+    within(TIMEOUT, "an alert", poll_until_some(async || alerts().await.then_some(()))).await;
+
+    assert_eq!(api.call("DELETE", "/sources/shop", None).await.0, StatusCode::NO_CONTENT);
+    assert_eq!(api.service("web").await.ready, 1);
+    world.stop().await;
+    let stored = String::from_utf8_lossy(&std::fs::read(dir.path().join("muster.db")).unwrap()).into_owned();
+    assert!(!stored.contains(TOKEN) && !stored.contains(&secret));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn removals_and_new_host_access_wait_for_approval_of_their_commit() {
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let world = World::start(dir.path()).await;
+    let api = Api::admin(&world).await;
+    let machine = Machine::named("h1");
+    let mut facts = machine.facts();
+    facts.docker = facts.docker.map(|it| DockerFacts { host_access: Some(true), ..it });
+    let opening = HelloOptions { facts: Some(facts), ..HelloOptions::default() };
+    let _host = start_host_with(&world, &api.join(&machine).await, &machine, opening).await;
+    let approve = async |commit: &str| {
+        api.call("POST", "/sources/shop/approve", Some(json!({ "commit": commit }))).await.0
+    };
+
+    let with_db = compose("web:1", "volumes: ['./site:/site:ro']") + "  db: {image: 'db:1'}";
+    let first = repository.commit(&[("app/compose.yaml", &with_db), ("app/site/index.html", "hello")]);
+    set(&api, &repository, "project").await;
+    outcome(&api, &first, "synced", "").await;
+    std::fs::remove_file(repository.path("app/site/index.html")).unwrap();
+    sync(&api, &repository.commit(&[]), "waiting", "./site is still mounted").await;
+    let commit = repository.commit(&[("app/compose.yaml", &compose("web:1", "volumes: ['/srv:/srv:ro']"))]);
+    let waiting = sync(&api, &commit, "waiting", "db is stopped and removed").await;
+    assert_eq!(waiting["reasons"][0], "web gets host access: bind mount /srv");
+    assert_eq!((approve(&first).await, deployments(&api).await.len()), (StatusCode::CONFLICT, 1));
+    assert_eq!(approve(&commit).await, StatusCode::OK);
+    outcome(&api, &commit, "synced", "").await;
+
+    let same_access = compose("web:2", "volumes: ['/srv:/srv:ro']");
+    sync(&api, &repository.commit(&[("app/compose.yaml", &same_access)]), "synced", "").await;
+    let writable = compose("web:2", "volumes: ['/srv:/srv']");
+    sync(&api, &repository.commit(&[("app/compose.yaml", &writable)]), "waiting", "host access").await;
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn configurations_are_validated_together_and_outlive_their_files() {
+    const PIPELINE: &str = "{receivers: {nop: }, exporters: {nop: }, service: {pipelines: {logs: {receivers: [nop], exporters: [nop]}}}}";
+    let manifest = |stages: &str| {
+        format!(
+            "configs:\n  edge:\n    files: [edge.yaml]\n    assignments:\n    \
+             - {{selector: env = prod, batch_percent: 100, strategy: {{stages: {stages}, failure_budget: 1}}}}\n  \
+             other: {{files: [other.yaml]}}"
+        )
+    };
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let world = World::start(dir.path()).await;
+    let api = Api::admin(&world).await;
+    let first = repository.commit(&[
+        ("app/muster.yaml", &manifest("[]")),
+        ("app/edge.yaml", PIPELINE),
+        ("app/other.yaml", PIPELINE),
+    ]);
+    set(&api, &repository, "configs").await;
+    let path = format!(
+        "/assignments/{}",
+        outcome(&api, &first, "synced", "").await["assignments"][0].as_str().unwrap()
+    );
+    let revisions = async || {
+        let (config, assignment) =
+            (api.call("GET", "/configs/edge", None).await.1, api.call("GET", &path, None).await.1);
+        json!([config["revision"], assignment["revision"]])
+    };
+
+    let changed = PIPELINE.replace("logs", "traces");
+    sync(
+        &api,
+        &repository.commit(&[("app/edge.yaml", &changed), ("app/other.yaml", "a: [")]),
+        "failed",
+        "other.yaml",
+    )
+    .await;
+    let commit =
+        repository.commit(&[("app/other.yaml", PIPELINE), ("app/muster.yaml", &manifest("[50, 10]"))]);
+    sync(&api, &commit, "failed", "increasing percentages").await;
+    assert_eq!(revisions().await, json!([1, 1]));
+    sync(&api, &repository.commit(&[("app/muster.yaml", &manifest("[]"))]), "synced", "").await;
+    let source = sync(&api, &repository.commit(&[("app/muster.yaml", "configs: {}")]), "synced", "").await;
+    assert!(source["warnings"].to_string().contains("no longer in muster.yaml"), "{source}");
+    assert_eq!(revisions().await, json!([2, 2]));
+    world.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unsafe_settings_are_refused_and_a_token_stays_with_its_url() {
+    let (dir, repository) = (tempfile::tempdir().unwrap(), Repository::serve().await);
+    let world = World::start(dir.path()).await;
+    let api = Api::admin(&world).await;
+    let local = repository.dir.path().display().to_string();
+    let file = format!("file://{local}");
+    let urls = [local.as_str(), &file, "ext::true", "--version", "-x@localhost:a", "ssh://git@-x/a"];
+    let urls =
+        urls.into_iter().chain(["git://localhost/a", "http://git.invalid/a", "https://a:b@localhost/a"]);
+    let others = [("branch", "a:b"), ("path", "../a"), ("path", "/a"), ("kind", "other"), ("project", "A")];
+    for (field, value) in urls.map(|it| ("url", it)).chain(others) {
+        let mut settings = json!({ "url": repository.url });
+        settings[field] = value.into();
+        let (status, refused) = api.call("PUT", "/sources/shop", Some(json!({ "settings": settings }))).await;
+        assert_eq!((status, &refused["field"]), (StatusCode::UNPROCESSABLE_ENTITY, &json!(field)), "{value}");
+    }
+
+    std::fs::write(dir.path().join("compose.yaml"), compose("web:1", "")).unwrap();
+    std::os::unix::fs::symlink(dir.path(), repository.path("app")).unwrap();
+    let commit = repository.commit(&[]);
+    set(&api, &repository, "project").await;
+    outcome(&api, &commit, "failed", "leads out of the repository").await;
+
+    let moved = json!({ "settings": { "url": format!("{}/", repository.url) } });
+    assert_eq!(api.call("PUT", "/sources/shop", Some(moved)).await.1["secret"], Value::Null);
+    let refused =
+        async || api.call("GET", "/sources/shop", None).await.1.to_string().contains("requires a token");
+    testkit::until_async("a refusal", refused).await;
+    world.stop().await;
+}

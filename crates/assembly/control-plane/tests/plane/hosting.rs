@@ -1,0 +1,21 @@
+//! Tests of hosting, with simulated hosts. `hosts` has the shared helpers.
+
+mod adoption;
+mod app_telemetry;
+mod checkouts;
+mod compose;
+mod compose_parity;
+mod domains;
+mod host_limits;
+pub(crate) mod hosts;
+mod lost_hosts;
+mod networks;
+mod project_source;
+mod recovery;
+mod reports;
+mod spread;
+mod state_size;
+mod streams;
+mod subnet_conflicts;
+mod tasks;
+mod upgrades;

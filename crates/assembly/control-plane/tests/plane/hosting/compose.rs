@@ -1,0 +1,121 @@
+//! Uploads, agent capabilities and accurate status in deployments, on simulated hosts.
+
+use host_proto::ToServer;
+use host_proto::message::{DockerFacts, EngineMetrics, Metrics, ReplicaStatus};
+use host_proto::report::{ReplicaReport, ReplicaState};
+use reqwest::StatusCode;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+use testkit::{HelloOptions, Machine, SimHost, until_async};
+
+use super::hosts::{Api, deploy_ok};
+use crate::world::{World, simulate};
+
+const BIND: &str = "services: {web: {image: 'web:1', volumes: ['./a:/a:ro']}}";
+
+fn engine(facts: Option<DockerFacts>) -> ToServer {
+    let engine = EngineMetrics { containers: 0, up: facts.is_some(), facts };
+    ToServer::Metrics(Box::new(Metrics { engine, ..Metrics::default() }))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upload_is_verified_sealed_and_served_only_to_a_capable_host_that_needs_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let (api, admin) = (Api::admin(&world).await, world.admin().await);
+    let machine = Machine::named("released");
+    let released = api.join(&machine).await;
+    let mut host =
+        SimHost::connect(world.console, released.host_token.expose(), &machine, HelloOptions::default())
+            .await;
+    host.send(engine(Some(DockerFacts::default()))).await;
+    tokio::spawn(host.run());
+    let plan = json!({ "files": [{ "name": "compose.yaml", "text": BIND }] });
+    let plan = async || api.call("POST", "/projects/shop/plan", Some(plan.clone())).await.1.to_string();
+    until_async("a refusal", async || plan().await.contains("too old for this service")).await;
+
+    let (_, current, _host) = api.live_host("current").await;
+    let content = b"a private key in an uploaded file";
+    let hash = hex::encode(Sha256::digest(content));
+    let request = json!({
+        "files": [{ "name": "compose.yaml", "text": BIND }],
+        "uploads": { "./a": { "chunks": [hash], "files": 1, "size_bytes": 33 } },
+    });
+    let deploy = async || api.call("POST", "/projects/shop/deployments", Some(request.clone())).await.1;
+    until_async("only the blob to be missing", async || {
+        deploy().await.to_string().contains("was not uploaded")
+    })
+    .await;
+    assert_eq!(admin.put_blob(&hash, vec![1]).await.unwrap_err().status(), Some(400));
+    admin.put_blob(&hash, content.to_vec()).await.unwrap();
+    assert_eq!(api.outcome(&deploy().await["id"]).await.state, "done");
+
+    let (client, url) = (reqwest::Client::new(), format!("{}/api/agent/v1/blobs/{hash}", world.url()));
+    let get = async |token: &str| client.get(&url).bearer_auth(token).send().await.unwrap();
+    assert_eq!(get(current.host_token.expose()).await.bytes().await.unwrap().as_ref(), content);
+    assert_eq!(get(released.host_token.expose()).await.status(), StatusCode::NOT_FOUND);
+    assert_eq!(get("unknown").await.status(), StatusCode::UNAUTHORIZED);
+    world.stop().await;
+    for file in std::fs::read_dir(dir.path()).unwrap() {
+        let bytes = std::fs::read(file.unwrap().path()).unwrap_or_default();
+        assert!(!bytes.windows(content.len()).any(|it| it == content));
+    }
+}
+
+#[tokio::test]
+async fn unchanged_files_replace_a_failed_service_and_unknown_replicas_do_not_count_as_serving() {
+    simulate();
+    const WEB: &str = "services: {web: {image: 'web:1'}}";
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::admin(&world).await;
+    let (machine, joined, host) = api.live_host("h1").await;
+    deploy_ok(&api, WEB).await;
+    let spec = host.observed.lock().unwrap().last().replicas[0].clone();
+    api.disconnect("h1", host).await;
+    let status = |state| {
+        let ids = (spec.replica_id.clone(), spec.service_id.clone(), spec.release_id.clone());
+        ToServer::ReplicaStatus(ReplicaStatus {
+            replicas: vec![ReplicaReport::new(ids, &spec.spec_hash, state)],
+        })
+    };
+    let mut host =
+        SimHost::connect(world.console, joined.host_token.expose(), &machine, HelloOptions::default()).await;
+    host.send(status(ReplicaState::Restarting)).await;
+    until_async("the failure", async || api.service("web").await.state == "failed").await;
+    assert_eq!(api.deploy(WEB).await.0, StatusCode::CREATED);
+
+    let old_ready =
+        async || api.call("GET", "/deployments/2", None).await.1["services"][0]["old_ready"].clone();
+    host.send(status(ReplicaState::Running)).await;
+    until_async("the old release to serve", async || old_ready().await == 1).await;
+    host.send(engine(None)).await;
+    until_async("that to be unknown", async || old_ready().await == 0).await;
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn a_global_service_moves_neither_the_data_nor_the_other_services_of_its_project() {
+    simulate();
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::admin(&world).await;
+    let _hosts = [api.live_host("h1").await, api.live_host("h2").await];
+    let mut hosts = std::collections::BTreeSet::new();
+    for version in 1..=2 {
+        let text = json!({"services": {
+            "node": {"image": "node:1", "volumes": ["./cache:/cache"], "deploy": {"mode": "global"}},
+            "db": {"image": format!("db:{version}"), "volumes": ["./db:/db"]},
+            "web": {"image": format!("web:{version}"), "depends_on": ["db"]},
+        }});
+        deploy_ok(&api, &text.to_string()).await;
+        for name in ["db", "web"] {
+            hosts.extend(api.service(name).await.replicas.into_iter().map(|it| it.host));
+        }
+    }
+    assert_eq!((hosts.len(), api.service("node").await.ready), (1, 2));
+    api.call("PATCH", &format!("/hosts/{}", hosts.first().unwrap()), Some(json!({"mode": "cordoned"}))).await;
+    let (_, refused) = api.deploy("services: {db: {image: 'db:3', volumes: ['./db:/db']}}").await;
+    assert!(refused.to_string().contains("does not have the volume"), "{refused}");
+    world.stop().await;
+}

@@ -1,0 +1,63 @@
+//! Canaries from the API to simulated hosts, also outdated ones.
+
+use host_proto::ToServer;
+use host_proto::canary::Comparison;
+use host_proto::message::IngressStatus;
+use serde_json::json;
+use testkit::until_async;
+
+use super::{IngressHost, NAME, assert_refused, until_response_contains, web};
+use crate::hosting::hosts::{Api, deploy_ok};
+use crate::world::World;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn canary_needs_current_ingress_and_advances_on_traffic_or_approval() {
+    let dir = tempfile::tempdir().unwrap();
+    let world = World::start(dir.path()).await;
+    let api = Api::admin(&world).await;
+    let host = IngressHost::join(&world, &api, "h1").await;
+    let file =
+        |version, more| web(version, &format!("{NAME}, canary: {{stages: [10, 60], soak: 1s}}, {more}"));
+    assert_refused(api.deploy(&file(1, "singleton: true")).await, "two releases at once");
+    deploy_ok(&api, &file(1, "")).await;
+    let report = |canaries| {
+        host.outbox
+            .send(ToServer::IngressStatus(IngressStatus { canaries, ..IngressStatus::default() }))
+            .unwrap()
+    };
+    let body = json!({ "files": [{ "name": "c.yaml", "text": file(2, "") }] });
+    let is_refused = async || {
+        api.call("POST", "/projects/shop/plan", Some(body.clone()))
+            .await
+            .1
+            .to_string()
+            .contains("cannot split traffic")
+    };
+    report(None);
+    until_async("a refusal", async || is_refused().await).await;
+    report(Some([].into()));
+    until_async("a plan", async || !is_refused().await).await;
+
+    let id = api.deploy(&file(2, "")).await.1["id"].take();
+    let path = format!("/deployments/{}", id.as_str().unwrap());
+    until_response_contains(&api, &format!("{path}/canary"), "too little traffic").await;
+    assert!(api.call("POST", &format!("{path}/approve"), None).await.0.is_success());
+    let split = host.state(|it| it.ingress?.routes.pop()?.canary.filter(|it| it.percent == 60)).await;
+    let names = host.state(|it| Some(json!(it.dns).to_string())).await;
+    assert!(!names.contains(&json!(split.upstreams[0].ip).to_string()), "{names}");
+    let mut traffic = Comparison::default();
+    traffic.baseline.latency[0] = 80;
+    traffic.canary.latency[0] = 120;
+    report(Some([(split.id, traffic)].into()));
+    let done = api.outcome(&id).await;
+    assert_eq!(
+        done.services[0].reason.as_deref(),
+        Some("1 of 2 canary stages had too little traffic to judge")
+    );
+    assert_refused(api.call("POST", &format!("{path}/approve"), None).await, "no canary stage");
+    until_response_contains(&api, "/audit", "deployment.approve").await;
+
+    let back = api.call("POST", "/services/shop/web/rollback", Some(json!({}))).await.1;
+    assert_eq!(api.outcome(&back["id"]).await.state, "done", "a rollback has no canary");
+    world.stop().await;
+}

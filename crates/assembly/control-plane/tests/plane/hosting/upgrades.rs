@@ -1,0 +1,91 @@
+//! Host upgrades at the API, with simulated hosts. tests/lab/test_upgrades.py covers real agents.
+
+use api::Client;
+use api::upgrades::NewHostUpgrade;
+use host_proto::upgrade::{UpgradePhase, UpgradeStatus};
+use host_proto::{ToAgent, ToServer};
+use serde_json::{Value, json};
+use testkit::{HelloOptions, Machine, SimHost, poll_until_some, with_deadline};
+
+use super::hosts::Api;
+use crate::world::World;
+
+/// SHA-256 of "abc".
+const SHA256: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+/// An upgrade with a well-formed signature. Only hosts verify it.
+fn request(hosts: &[&str]) -> NewHostUpgrade {
+    let signature =
+        format!("untrusted comment: a\nRUQ{}=\ntrusted comment: b\n{}==\n", "A".repeat(96), "A".repeat(86));
+    let binary =
+        json!({ "arch": Machine::named("any").facts().arch, "sha256": SHA256, "signature": signature });
+    serde_json::from_value(json!({ "binaries": [binary], "hosts": hosts })).unwrap()
+}
+
+async fn upload(admin: &Client, dir: &std::path::Path, content: &str) -> Result<(), api::ClientError> {
+    std::fs::write(dir.join("binary"), content).unwrap();
+    admin.upload_agent_binary(SHA256, tokio::fs::File::open(dir.join("binary")).await.unwrap()).await
+}
+
+async fn connect(world: &World, token: &str, machine: &Machine) -> SimHost {
+    let opening = HelloOptions { features: vec!["upgrade".to_owned()], ..HelloOptions::default() };
+    let mut host = SimHost::connect(world.console, token, machine, opening).await;
+    host.next().await.unwrap();
+    host
+}
+
+async fn next_order(host: &mut SimHost) -> String {
+    loop {
+        let frame = host.next().await.unwrap();
+        match frame.body {
+            ToAgent::Upgrade(order) => return order.upgrade_id,
+            _ => host.handle(frame).await,
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn req_5_an_upgrade_is_validated_skips_old_agents_and_resumes_after_a_server_restart() {
+    let (dir, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let world = World::start(dir.path()).await;
+    let (api, admin, machine) = (Api::admin(&world).await, world.admin().await, Machine::named("new"));
+    let _old = api.live_host("old").await;
+    let token = api.join(&machine).await.host_token;
+    let mut host = connect(&world, token.expose(), &machine).await;
+
+    let upgrade_error = async |new: NewHostUpgrade| admin.upgrade_hosts(&new).await.unwrap_err().to_string();
+    assert!(upload(&admin, files.path(), "abd").await.unwrap_err().to_string().contains("checksum mismatch"));
+    assert!(upgrade_error(request(&[])).await.contains("has not been uploaded"));
+    upload(&admin, files.path(), "abc").await.unwrap();
+    assert!(upgrade_error(request(&["old"])).await.contains("upgrade this host"));
+    assert!(upgrade_error(request(&["nobody"])).await.contains("no host nobody"));
+    let download = reqwest::Client::new().get(format!("{}/api/agent/v1/upgrades/{SHA256}", world.url()));
+    assert_eq!(download.send().await.unwrap().status(), 401);
+
+    let id = admin.upgrade_hosts(&request(&[])).await.unwrap().id;
+    let first = with_deadline("the order", next_order(&mut host)).await;
+    drop(host);
+    let password = world.first.admin_password.clone().unwrap();
+    world.stop().await;
+
+    let world = World::start(dir.path()).await;
+    let (admin, mut host) = (world.log_in(&password).await, connect(&world, token.expose(), &machine).await);
+    let responder = tokio::spawn(async move {
+        loop {
+            let upgrade_id = next_order(&mut host).await;
+            assert_eq!(upgrade_id, first);
+            let status =
+                UpgradeStatus { upgrade_id, phase: UpgradePhase::Upgraded, version: None, error: None };
+            host.send(ToServer::UpgradeStatus(status)).await;
+        }
+    });
+    let ended = poll_until_some(async || {
+        Some(admin.host_upgrade(id).await.unwrap()).filter(|it| it.finished_at.is_some())
+    });
+    let ended = with_deadline("the end", ended).await;
+    let states: Value = ended.hosts.iter().map(|it| json!([it.name, it.state])).collect();
+    assert_eq!((ended.state.as_str(), states), ("done", json!([["new", "upgraded"], ["old", "skipped"]])));
+    assert_eq!(admin.cancel_host_upgrade(id).await.unwrap_err().status(), Some(409));
+    responder.abort();
+    world.stop().await;
+}

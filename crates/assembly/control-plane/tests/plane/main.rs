@@ -1,0 +1,28 @@
+//! Integration tests of the whole server, in process on ephemeral ports, with agents on raw sockets and the HTTP API.
+//! There is one file per feature; `world` starts the server.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on has failed")]
+
+mod access;
+mod api_errors;
+mod archive;
+mod audit;
+mod console;
+mod events;
+mod fleet;
+mod git_sources;
+mod guards;
+mod hosting;
+mod idempotency;
+mod login;
+mod metrics;
+mod openapi;
+mod proxies;
+mod restore;
+mod routes;
+mod setup;
+mod simulation;
+mod state_names;
+mod versions;
+mod webhooks;
+mod world;

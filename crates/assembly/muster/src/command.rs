@@ -1,0 +1,37 @@
+//! Operator commands. Each calls a server's API, except `admin`, which works directly on the stored data.
+
+mod admin;
+#[cfg(target_os = "linux")]
+pub(crate) mod agent;
+mod archive;
+mod doctor;
+mod supervisor;
+
+pub(crate) use admin::admin;
+#[cfg(target_os = "linux")]
+pub(crate) use agent::agent;
+pub(crate) use archive::{backup, restore};
+use cli_base::failure::Failure;
+use cli_base::output;
+pub(crate) use doctor::doctor;
+pub(crate) use supervisor::supervisor;
+
+use crate::cli::CompletionArgs;
+
+/// `muster agent`, on a platform without the host agent.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn agent(_args: crate::cli::agent::AgentArgs, _debug: bool) -> Result<(), Failure> {
+    Err(Failure::usage("the host agent runs only on Linux")
+        .hint("To add a Linux host, run: muster hosts add"))
+}
+
+/// `muster completion`.
+pub(crate) fn completion(args: &CompletionArgs) -> Result<(), Failure> {
+    let script = crate::completion::script(args.shell).map_err(|error| Failure::of(&error))?;
+    output::line(&String::from_utf8_lossy(&script))
+}
+
+/// `muster version`.
+pub(crate) fn version() -> Result<(), Failure> {
+    output::line(&format!("muster {}", env!("CARGO_PKG_VERSION")))
+}

@@ -1,0 +1,38 @@
+//! Reruns the contract tests on PostgreSQL, and tests what is specific to a shared database.
+
+mod cluster;
+mod connection;
+mod schema;
+
+use std::process::Command;
+
+use fleet_store::Store;
+use store::{OpenOptions, StoreError};
+use testkit::Postgres;
+
+use super::world::NOW;
+
+fn try_open(url: &str) -> Result<Store, StoreError> {
+    let options = OpenOptions::serve(std::env::temp_dir().join("unused.db"), "test");
+    Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options }, NOW)
+}
+
+/// An error with its causes.
+fn chain(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {}", chain(source)))
+}
+
+/// Uses one server with a schema per test; nextest would start one server per test.
+#[test]
+fn every_other_contract_test_passes_on_postgresql() {
+    let postgres = Postgres::start();
+    let output = Command::new(std::env::current_exe().unwrap())
+        .args(["--skip", "postgres::", "--test-threads", "2"])
+        .env(testkit::postgres::POSTGRES_URL_ENV, postgres.socket_url())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    let schemas: u32 =
+        postgres.psql("SELECT count(*) FROM pg_tables WHERE tablename = 'agent'").parse().unwrap();
+    assert!(schemas > 70, "only {schemas} tests used PostgreSQL");
+}

@@ -1,0 +1,71 @@
+//! Copying a SQLite file to PostgreSQL and back.
+
+use std::path::Path;
+
+use fleet_store::Store;
+use rusqlite::Connection;
+use store::{OpenOptions, StoreError};
+use testkit::Postgres;
+use testkit::postgres::schema_url;
+
+use super::schema::RELEASED;
+use super::world::{NOW, credential, enrolment, open, options, uid};
+
+fn on_postgres(directory: &Path, url: &str) -> Store {
+    Store::open(OpenOptions { database_url: Some(url.to_owned()), ..options(directory) }, NOW).unwrap()
+}
+
+#[tokio::test]
+async fn every_released_schema_is_imported_and_its_backup_opens_as_sqlite() {
+    let postgres = Postgres::start();
+    for (version, dump) in RELEASED {
+        let (source, restored) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let file = source.path().join("muster.db");
+        Connection::open(&file).unwrap().execute_batch(dump).unwrap();
+        let before = std::fs::read(&file).unwrap();
+        let url = schema_url(&postgres.url(), &format!("v{version}"));
+        let mut reported = Vec::new();
+        let counts =
+            store::import(&file, &url, |table, rows| reported.push((table.to_owned(), rows))).unwrap();
+        assert!(
+            counts.contains(&("agent".to_owned(), 1)) && counts == reported,
+            "schema {version}: {counts:?}"
+        );
+        assert!(std::fs::read(&file).unwrap() == before && source.path().read_dir().unwrap().count() == 1);
+
+        let shared = on_postgres(source.path(), &url);
+        assert_eq!(shared.members().await.unwrap().len(), 1, "the source's epoch is evicted");
+        let token = credential(&shared, "after the import").await;
+        shared.enrol(vec![enrolment(&shared, token, 77)]).await.unwrap();
+        shared.backup(restored.path().join("muster.db")).await.unwrap();
+        let single = open(restored.path());
+        assert_eq!(single.get_agent(uid(1)).await.unwrap(), shared.get_agent(uid(1)).await.unwrap());
+        assert_eq!(single.assignments().await.unwrap(), shared.assignments().await.unwrap());
+        assert_eq!(single.agent_counts().await.unwrap().total, 2);
+    }
+}
+
+#[tokio::test]
+async fn an_import_is_all_or_nothing_and_ids_of_deleted_rows_stay_unused() {
+    let (postgres, source) = (Postgres::start(), tempfile::tempdir().unwrap());
+    let (file, url) = (source.path().join("muster.db"), postgres.url());
+    let import = || store::import(&file, &url, |_, _| {});
+    let running = open(source.path());
+    assert!(matches!(import(), Err(StoreError::InUse { .. })));
+    running.close();
+    let change = |sql| Connection::open(&file).unwrap().execute_batch(sql).unwrap();
+    change("INSERT INTO config (id, name, description, created_at, version) VALUES (41, 'c', '', 'noon', 1)");
+    let error = format!("{:?}", import().unwrap_err());
+    assert!(error.contains("cannot copy table config"), "{error}");
+    assert_eq!(store::inspect(&url).unwrap().schema, 0);
+
+    change("DELETE FROM config");
+    import().unwrap();
+    assert!(matches!(import(), Err(StoreError::NotEmpty { .. })));
+    let copy = source.path().join("copy.db");
+    on_postgres(source.path(), &url).backup(&copy).await.unwrap();
+    let insert =
+        "INSERT INTO config (name, description, created_at, version) VALUES ('d', '', 0, 1) RETURNING id";
+    assert_eq!(postgres.psql(insert), "42");
+    assert_eq!(Connection::open(copy).unwrap().query_row(insert, [], |row| row.get(0)), Ok(42));
+}

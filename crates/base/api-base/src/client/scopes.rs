@@ -1,0 +1,11 @@
+//! Client methods for users and API tokens, with their scopes.
+
+use super::{Client, ClientError};
+use crate::scopes::SessionScope;
+
+impl Client {
+    /// `GET /session/scope`.
+    pub async fn session_scope(&self) -> Result<SessionScope, ClientError> {
+        self.get("/session/scope").await
+    }
+}

@@ -1,0 +1,23 @@
+//! The shared part of /api/v1: request and response types, problem details and the HTTP client.
+//!
+//! The server and the CLI use these types, `fleet-api` and `hosting-api`. Only their JSON is stable: fields are added,
+//! never renamed. Programs outside this repository use the frozen `api` crate.
+
+pub mod alerts;
+pub mod api_tokens;
+pub mod audit;
+pub mod blobs;
+pub mod client;
+pub mod cluster;
+pub mod problem;
+pub mod scopes;
+pub mod secrets;
+pub mod session;
+pub mod shown;
+pub mod states;
+pub mod users;
+pub mod webhooks;
+
+pub use client::{Answer, Client, ClientError, Hints, Trust};
+pub use problem::Problem;
+pub use shown::without_user;

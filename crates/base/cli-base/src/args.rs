@@ -1,0 +1,105 @@
+//! Flags that commands share, and the arguments of the shared commands.
+
+pub mod access;
+pub mod alerts;
+pub mod cluster;
+pub mod contexts;
+pub mod sign_in;
+pub mod webhooks;
+
+use clap::{Args, ValueEnum};
+
+use crate::complete::{Noun, names};
+
+/// Flags that can stand anywhere on the command line.
+#[derive(Debug, Clone, Args)]
+pub struct Global {
+    /// Enable debug output: server debug logs, or client requests and responses (secrets masked)
+    #[arg(long, global = true, env = "MUSTER_DEBUG")]
+    pub debug: bool,
+    /// Context to use instead of the current one; see muster context
+    #[arg(long, global = true, env = "MUSTER_CONTEXT", value_name = "NAME", add = names(Noun::Context))]
+    pub context: Option<String>,
+}
+
+/// Parses a non-negative integer.
+pub fn count(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| "it must be a whole number, 0 or more".to_owned())
+}
+
+/// Which server to talk to.
+#[derive(Debug, Clone, Args)]
+pub struct Connection {
+    /// Server URL [default: from the current context]
+    #[arg(long, env = "MUSTER_URL", value_name = "URL")]
+    pub url: Option<String>,
+    /// API token [default: from the current context]
+    #[arg(long, env = "MUSTER_TOKEN", value_name = "TOKEN", hide_env_values = true)]
+    pub(crate) token: Option<String>,
+    /// SHA-256 fingerprint of the server or CA public key, as printed by the server
+    #[arg(long, env = "MUSTER_FINGERPRINT", value_name = "HEX")]
+    pub(crate) fingerprint: Option<String>,
+}
+
+/// `muster login`.
+#[derive(Debug, Clone, Args)]
+pub struct LoginArgs {
+    /// Server URL, such as https://muster.example.org:5050
+    #[arg(env = "MUSTER_URL", value_name = "URL")]
+    pub(crate) url: String,
+    /// Username
+    #[arg(long, short, default_value = "admin")]
+    pub(crate) user: String,
+    /// Read the password from standard input instead of prompting
+    #[arg(long)]
+    pub(crate) password_stdin: bool,
+    /// SHA-256 fingerprint of the server or CA public key, as printed by the server
+    #[arg(long, env = "MUSTER_FINGERPRINT", value_name = "HEX")]
+    pub(crate) fingerprint: Option<String>,
+    #[command(flatten)]
+    pub(crate) method: sign_in::LoginMethod,
+    /// Do not switch to the new context; select it with --context
+    #[arg(long)]
+    pub(crate) keep_current: bool,
+}
+
+/// `muster whoami`.
+#[derive(Debug, Clone, Args)]
+pub struct WhoamiArgs {
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// Whether a change is made, asked about, or only shown.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct Consent {
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Show the changes without applying them
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// How to print.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct Output {
+    /// Output format
+    #[arg(long = "output", short = 'o', value_enum, default_value_t = Format::Table)]
+    pub format: Format,
+}
+
+/// A way to print.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// Human-readable table; layout may change
+    Table,
+    /// API response as JSON; stable
+    Json,
+    /// API response as YAML
+    Yaml,
+    /// IDs only, one per line, for scripts
+    Name,
+}

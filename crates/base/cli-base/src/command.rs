@@ -1,0 +1,21 @@
+//! The commands that belong to neither product.
+
+pub mod alerts;
+pub mod api_tokens;
+pub mod audit;
+pub mod cluster;
+pub mod contexts;
+pub mod login;
+pub mod sign_in;
+pub mod users;
+pub mod webhooks;
+
+pub use alerts::alerts;
+pub use api_tokens::api_tokens;
+pub use audit::audit;
+pub use cluster::cluster;
+pub use contexts::contexts;
+pub use login::{login, logout, whoami};
+pub use sign_in::sign_in;
+pub use users::{passwd, users};
+pub use webhooks::webhooks;

@@ -1,0 +1,86 @@
+//! `muster webhooks`.
+
+use api_base::webhooks::{NewWebhook, Webhook, WebhookDelivery};
+
+use crate::args::Global;
+use crate::args::webhooks::{NamedWebhook, WebhooksArgs, WebhooksVerb};
+use crate::consent::confirm;
+use crate::context::client;
+use crate::failure::{Failure, Kind};
+use crate::output::{self, sanitize};
+use crate::runtime::runtime;
+
+/// Lists, creates, tests and removes webhooks.
+pub fn webhooks(args: WebhooksArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(run(args.verb, global))
+}
+
+async fn run(verb: WebhooksVerb, global: &Global) -> Result<(), Failure> {
+    match verb {
+        WebhooksVerb::List { output, connection } => {
+            let list = client(&connection, global)?.webhooks().await?;
+            let table =
+                || output::table(&["name", "origin", "events", "last delivery"], list.items.iter().map(row));
+            output::value(output.format, &list, table, || {
+                list.items.iter().map(|it| it.name.clone()).collect()
+            })
+        }
+        WebhooksVerb::Create { name, target, events, output, connection } => {
+            let url = match target.as_str() {
+                "-" => crate::input::secret_text(std::io::stdin(), "the URL")?,
+                _ => target,
+            };
+            let new = NewWebhook { name, url: url.trim().to_owned(), events };
+            let created = client(&connection, global)?.create_webhook(&new).await?;
+            let table = || {
+                let (secret, name) = (sanitize(&created.secret), &new.name);
+                format!(
+                    "{secret}\nThis signing secret is shown once. Send a test with: muster webhooks test {name}"
+                )
+            };
+            output::value(output.format, &created, table, || vec![created.secret.clone()])
+        }
+        WebhooksVerb::Test(NamedWebhook { name, output, connection }) => {
+            let sent = client(&connection, global)?.test_webhook(&name).await?;
+            let line = || format!("Test event {}: {}", sanitize(&sent.id), sanitize(&sent.state));
+            output::value(output.format, &sent, line, || vec![sent.id.clone()])?;
+            sent.error.map_or(Ok(()), |error| Err(Failure::new(Kind::Failed, sanitize(&error))))
+        }
+        WebhooksVerb::Deliveries(NamedWebhook { name, output, connection }) => {
+            let list = client(&connection, global)?.webhook_deliveries(&name).await?;
+            let head = ["time", "event", "state", "attempts", "next attempt", "text"];
+            let table = || output::table(&head, list.items.iter().map(delivery_row));
+            output::value(output.format, &list, table, || list.items.iter().map(|it| it.id.clone()).collect())
+        }
+        WebhooksVerb::Rm { name, yes, connection } => {
+            let client = client(&connection, global)?;
+            if !yes {
+                confirm(&format!("Remove webhook {} and its pending deliveries.", sanitize(&name)))?;
+            }
+            client.delete_webhook(&name).await?;
+            output::line(&format!("Webhook {} removed.", sanitize(&name)))
+        }
+    }
+}
+
+fn row(it: &Webhook) -> Vec<String> {
+    let events = if it.events.is_empty() { "all".to_owned() } else { it.events.join(",") };
+    let last = it.last_delivery.as_ref().map_or_else(|| "none".to_owned(), state);
+    vec![sanitize(&it.name), sanitize(&it.origin), sanitize(&events), last]
+}
+
+fn delivery_row(it: &WebhookDelivery) -> Vec<String> {
+    let next = it.next_attempt_at.clone().unwrap_or_default();
+    vec![
+        it.created_at.clone(),
+        sanitize(&it.event),
+        state(it),
+        it.attempts.to_string(),
+        next,
+        sanitize(&it.text),
+    ]
+}
+
+pub(super) fn state(it: &WebhookDelivery) -> String {
+    sanitize(&it.error.as_ref().map_or_else(|| it.state.clone(), |error| format!("{} ({error})", it.state)))
+}

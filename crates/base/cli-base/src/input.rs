@@ -1,0 +1,92 @@
+//! Reads text, secrets and durations that the user supplies.
+
+use std::io;
+use std::io::{IsTerminal, Read};
+use std::path::Path;
+use std::time::Duration;
+
+use crate::failure::{Failure, Kind};
+
+/// The server's size limit for a secret.
+const MAX_SECRET_BYTES: u64 = 512 << 10;
+/// The server's limit for the total size of a configuration's files.
+const MAX_BYTES: u64 = 1 << 20;
+
+pub fn standard_input() -> Result<String, Failure> {
+    text(std::io::stdin().lock(), "standard input")
+}
+
+/// Reads a password, token or other secret text. A byte order mark is not part of it.
+pub fn secret_text(source: impl Read, description: &str) -> Result<String, Failure> {
+    Ok(text(source, description)?.trim_start_matches('\u{feff}').to_owned())
+}
+
+pub fn text(source: impl Read, description: &str) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    let read = source.take(MAX_BYTES + 1).read_to_end(&mut bytes);
+    read.map_err(|error| unreadable(description, &error))?;
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(Failure::new(Kind::Content, format!("{description} exceeds 1 MiB")));
+    }
+    // Windows PowerShell redirects output as UTF-16 with a byte order mark.
+    let text = match bytes.as_chunks::<2>() {
+        ([[0xff, 0xfe], units @ ..], []) => utf16(units, u16::from_le_bytes),
+        ([[0xfe, 0xff], units @ ..], []) => utf16(units, u16::from_be_bytes),
+        _ => String::from_utf8(bytes).ok(),
+    };
+    text.ok_or_else(|| {
+        Failure::new(Kind::Content, format!("{description} is not valid UTF-8; save it as UTF-8"))
+    })
+}
+
+fn utf16(units: &[[u8; 2]], decode: fn([u8; 2]) -> u16) -> Option<String> {
+    char::decode_utf16(units.iter().copied().map(decode)).map(Result::ok).collect()
+}
+
+pub fn unreadable(description: &str, error: &std::io::Error) -> Failure {
+    let kind = match error.kind() {
+        std::io::ErrorKind::NotFound => Kind::NotFound,
+        _ => Kind::Failed,
+    };
+    Failure::new(kind, format!("cannot read {description}: {error}"))
+}
+
+/// Parses a flag's value as a duration.
+pub fn duration(flag: &str, text: &str) -> Result<Duration, Failure> {
+    model::duration::parse_duration(text).ok_or_else(|| {
+        Failure::usage(format!("--{flag}: invalid duration {text:?}; use one like 90s, 15m, 12h or 30d"))
+    })
+}
+
+/// Reads a secret verbatim, including any trailing newline. A value typed at the prompt has none.
+pub fn read_secret(name: &str, from_file: Option<&Path>) -> Result<Vec<u8>, Failure> {
+    let failed = |source_name: &str, error: &io::Error| {
+        let kind = if error.kind() == io::ErrorKind::NotFound { Kind::NotFound } else { Kind::Failed };
+        Failure::new(kind, format!("cannot read {source_name}: {error}"))
+    };
+    let mut bytes = Vec::new();
+    match from_file {
+        Some(path) => {
+            let source_name = path.display().to_string();
+            let file = std::fs::File::open(path).map_err(|error| failed(&source_name, &error))?;
+            file.take(MAX_SECRET_BYTES + 1)
+                .read_to_end(&mut bytes)
+                .map_err(|error| failed(&source_name, &error))?;
+        }
+        None if io::stdin().is_terminal() => {
+            let typed = rpassword::prompt_password(format!("Content of {name}: "));
+            bytes = typed.map_err(|error| failed("the terminal", &error))?.into_bytes();
+        }
+        None => {
+            let read = io::stdin().lock().take(MAX_SECRET_BYTES + 1).read_to_end(&mut bytes);
+            read.map_err(|error| failed("standard input", &error))?;
+        }
+    }
+    match bytes.len() as u64 {
+        0 => Err(Failure::usage("the content is empty, so nothing was set")),
+        length if length > MAX_SECRET_BYTES => {
+            Err(Failure::new(Kind::Content, "a secret must be at most 512 KiB"))
+        }
+        _ => Ok(bytes),
+    }
+}

@@ -1,0 +1,173 @@
+//! Prints results as tables, JSON, YAML or bare names. Text from agents is sanitised for the terminal first.
+
+use std::io::{self, IsTerminal, Write};
+
+use api_base::problem::ConfigProblem;
+use comfy_table::{ContentArrangement, Table};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::args::Format;
+use crate::failure::{Failure, Kind};
+
+/// Prints a line. A closed pipe (`| head`) is not an error.
+pub fn line(text: &str) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.write_all(b"\n")).and_then(|()| out.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(Failure::new(Kind::Failed, format!("cannot write output: {error}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Prints a warning to standard error.
+pub fn warning(text: &str) {
+    note(&format!("warning: {text}"));
+}
+
+/// Prints a line to standard error, so that standard output holds only results. Write errors are ignored.
+pub fn note(text: &str) {
+    let _ = writeln!(std::io::stderr(), "{text}");
+}
+
+/// Formats a count with its singular or plural noun.
+pub fn pluralize<N: PartialEq + From<u8> + std::fmt::Display>(
+    count: N,
+    singular: &str,
+    plural: &str,
+) -> String {
+    match count == N::from(1) {
+        true => format!("1 {singular}"),
+        false => format!("{count} {plural}"),
+    }
+}
+
+/// Prints a value in the given format. The caller supplies the table and the names.
+pub fn value<T: Serialize>(
+    format: Format,
+    value: &T,
+    table: impl FnOnce() -> String,
+    names: impl FnOnce() -> Vec<String>,
+) -> Result<(), Failure> {
+    match format {
+        Format::Table => line(&table()),
+        Format::Name => names().iter().try_for_each(|name| line(name)),
+        Format::Json => line(&serde_json::to_string_pretty(value).map_err(|error| Failure::of(&error))?),
+        Format::Yaml => {
+            let value = serde_json::to_value(value).map_err(|error| Failure::of(&error))?;
+            let mut text = String::new();
+            yaml(&value, 0, &mut text);
+            line(text.trim_end())
+        }
+    }
+}
+
+/// Formats a borderless table that fits the terminal.
+pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let mut table = Table::new();
+    table.load_style(comfy_table::presets::NOTHING);
+    if io::stdout().is_terminal() {
+        table.set_content_arrangement(ContentArrangement::Dynamic);
+    }
+    table.set_header(head.iter().map(|title| title.to_uppercase()).collect::<Vec<_>>());
+    for row in rows {
+        table.add_row(row);
+    }
+    // Cells are padded on both sides; strip the padding before the first column.
+    let lines = table.lines().map(|line| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned());
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Formats a problem in compiler style: `file:line:column: severity: message`.
+pub fn problem(problem: &ConfigProblem) -> String {
+    let ConfigProblem { file, line, column, severity, message } = problem;
+    let file = if file.is_empty() { "(unnamed)".to_owned() } else { sanitize(file) };
+    let place = match (line, column) {
+        (0, _) => file,
+        (line, 0) => format!("{file}:{line}"),
+        (line, column) => format!("{file}:{line}:{column}"),
+    };
+    format!("{place}: {severity}: {}", sanitize(message))
+}
+
+/// Makes untrusted text safe to print as one terminal line, by replacing control and bidirectional override characters.
+pub fn sanitize(text: &str) -> String {
+    text.chars().map(|c| if is_unsafe_char(c) { '\u{fffd}' } else { c }).collect()
+}
+
+fn is_unsafe_char(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200e}' | '\u{200f}')
+}
+
+/// Writes JSON as YAML. Strings use JSON quoting, which is valid YAML.
+fn yaml(value: &Value, depth: usize, text: &mut String) {
+    let indent = "  ".repeat(depth);
+    match value {
+        Value::Object(fields) if !fields.is_empty() => {
+            for (name, value) in fields {
+                text.push_str(&format!("{indent}{}:", key(name)));
+                nested(value, depth, text);
+            }
+        }
+        Value::Array(items) if !items.is_empty() => {
+            for item in items {
+                text.push_str(&format!("{indent}-"));
+                nested(item, depth, text);
+            }
+        }
+        scalar => text.push_str(&format!("{indent}{scalar}\n")),
+    }
+}
+
+fn nested(value: &Value, depth: usize, text: &mut String) {
+    let is_nested = match value {
+        Value::Object(fields) => !fields.is_empty(),
+        Value::Array(items) => !items.is_empty(),
+        _ => false,
+    };
+    if is_nested {
+        text.push('\n');
+        yaml(value, depth + 1, text);
+    } else {
+        text.push_str(&format!(" {value}\n"));
+    }
+}
+
+fn key(name: &str) -> String {
+    let plain = name.starts_with(|c: char| c.is_ascii_alphabetic())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        && !matches!(name, "y" | "n" | "yes" | "no" | "on" | "off" | "true" | "false" | "null");
+    if plain { name.to_owned() } else { Value::String(name.to_owned()).to_string() }
+}
+
+/// Formats a byte count with a binary unit.
+pub fn bytes(count: u64) -> String {
+    const STEPS: [(&str, u64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+    match STEPS.iter().find(|(_, size)| count >= *size) {
+        Some((unit, size)) => {
+            let tenths = count.saturating_mul(10) / size;
+            format!("{}.{} {unit}", tenths / 10, tenths % 10)
+        }
+        None => format!("{count} B"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn yaml_has_the_shape_of_the_json() {
+        let mut text = String::new();
+        yaml(&json!({"a": [1, {"b": "x: y"}, []], "on": null, "s": "a\nb"}), 0, &mut text);
+        assert_eq!(text, "a:\n  - 1\n  -\n    b: \"x: y\"\n  - []\n\"on\": null\ns: \"a\\nb\"\n");
+    }
+
+    #[test]
+    fn s38_agent_text_cannot_inject_terminal_escapes() {
+        assert_eq!(sanitize("a\u{1b}[31mb\nc\u{202e}d'`<"), "a\u{fffd}[31mb\u{fffd}c\u{fffd}d'`<");
+    }
+}

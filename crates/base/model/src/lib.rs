@@ -1,0 +1,32 @@
+//! The domain model that both products share. The crate does no I/O; the time and random bytes are passed as arguments.
+//! `fleet-model` and `hosting-model` build on it.
+
+#[macro_use]
+pub mod states;
+
+pub mod alert;
+pub mod api_token;
+pub mod attribute;
+pub mod credential;
+pub mod document;
+pub mod duration;
+pub mod epoch;
+mod ids;
+pub mod label;
+pub mod name;
+pub mod scope;
+pub mod selector;
+pub mod stages;
+pub mod time;
+pub mod user;
+
+pub use api_token::{ApiToken, ApiTokenId, ApiTokenText};
+pub use attribute::{Attribute, AttributeValue, Attributes};
+pub use credential::{Credential, CredentialId, EnrolmentToken, TokenHash};
+pub use epoch::{ServerEpoch, SessionEpoch};
+pub use ids::{AssignmentId, ConfigId, RevisionId};
+pub use label::{LabelChange, Labels};
+pub use scope::Scope;
+pub use selector::Selector;
+pub use time::UnixMillis;
+pub use user::{Role, Session, User, UserId};

@@ -1,0 +1,385 @@
+//! Scopes: the part of an installation to which a user's or an API token's role applies. Where there is no scope
+//! (`None`), the role applies everywhere. Hosts and agents are chosen by the labels that operators and enrolment
+//! tokens give them, never by what they report.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::label::{LabelChange, Labels};
+use crate::selector::{LABEL_PREFIX, Predicate, Requirement, Selector};
+use crate::user::Role;
+
+/// Maximum number of entries in each list of a parsed scope.
+pub const MAX_ENTRIES: usize = 100;
+
+/// Projects, hosts, agents and configurations. Each list is a union, and an empty one allows nothing of its kind.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Scope {
+    /// Names of projects.
+    pub projects: BTreeSet<Pattern>,
+    /// Labels of hosts.
+    pub hosts: BTreeSet<LabelSet>,
+    /// Labels of agents.
+    pub agents: BTreeSet<LabelSet>,
+    /// Names of configurations.
+    pub configs: BTreeSet<Pattern>,
+    /// Where replicas may run, if an intersection made that differ from `hosts`.
+    #[serde(skip)]
+    placement: Option<BTreeSet<LabelSet>>,
+}
+
+/// A name, or a prefix followed by `*`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Pattern(String);
+
+/// Labels that a host or an agent must all have, written `team=shop,env=prod`. `*` requires none.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct LabelSet(Labels);
+
+/// Error from parsing a scope.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidScope {
+    /// Not a [`Pattern`].
+    #[error("invalid name {0:?} in the scope; use a name such as shop, or a prefix such as shop-*")]
+    Name(String),
+    /// Not a [`LabelSet`].
+    #[error("invalid selector {0:?} in the scope; use labels such as team=shop,env=prod, or * for all")]
+    Selector(String),
+    /// More than [`MAX_ENTRIES`].
+    #[error("a scope can have at most {MAX_ENTRIES} entries of each kind")]
+    TooMany,
+}
+
+impl Scope {
+    /// Parses the four lists.
+    pub fn parse(
+        projects: &[String],
+        hosts: &[String],
+        agents: &[String],
+        configs: &[String],
+    ) -> Result<Self, InvalidScope> {
+        fn set<T: Ord + TryFrom<String, Error = InvalidScope>>(
+            texts: &[String],
+        ) -> Result<BTreeSet<T>, InvalidScope> {
+            if texts.len() > MAX_ENTRIES {
+                return Err(InvalidScope::TooMany);
+            }
+            texts.iter().cloned().map(T::try_from).collect()
+        }
+        Ok(Self {
+            projects: set(projects)?,
+            hosts: set(hosts)?,
+            agents: set(agents)?,
+            configs: set(configs)?,
+            placement: None,
+        })
+    }
+
+    /// Caps a role for `scope`. Admin rights cannot be scoped, so the highest scoped role is operator.
+    pub fn cap(role: Role, scope: Option<&Self>) -> Role {
+        if scope.is_some() { role.min(Role::Operator) } else { role }
+    }
+
+    /// Whether a project is in the scope.
+    pub fn allows_project(&self, name: &str) -> bool {
+        // Routes take a project's ID in place of its name, and a prefix could match one.
+        self.projects.iter().any(|pattern| pattern.matches(name)) && !is_project_id(name)
+    }
+
+    /// Whether a repository of the built-in registry is in the scope: its first part names a project, with `-` for `_`
+    /// as in the names of built images.
+    pub fn allows_repository(&self, repository: &str) -> bool {
+        let first = repository.split('/').next().unwrap_or_default();
+        self.projects.iter().any(|it| it.matches(first) || Pattern(it.0.replace('_', "-")).matches(first))
+    }
+
+    /// The hosts on which the scope's projects may run. A scope that names no hosts leaves that to the scheduler.
+    pub fn placement(&self) -> BTreeSet<LabelSet> {
+        match &self.placement {
+            Some(sets) => sets.clone(),
+            None if self.hosts.is_empty() => [LabelSet(Labels::new())].into(),
+            None => self.hosts.clone(),
+        }
+    }
+
+    /// Whether the scope's projects may run on a host with these labels.
+    pub fn allows_placement(&self, labels: &Labels) -> bool {
+        self.placement().iter().any(|set| set.matches(labels))
+    }
+
+    /// Whether a configuration, or a secret for configurations, is in the scope. Packages and connection profiles never are.
+    pub fn allows_config(&self, name: &str) -> bool {
+        self.configs.iter().any(|pattern| pattern.matches(name)) && !name.contains('/')
+    }
+
+    /// Whether a host with these labels is in the scope.
+    pub fn allows_host(&self, labels: &Labels) -> bool {
+        self.hosts.iter().any(|set| set.matches(labels))
+    }
+
+    /// Whether an agent with these labels is in the scope.
+    pub fn allows_agent(&self, labels: &Labels) -> bool {
+        self.agents.iter().any(|set| set.matches(labels))
+    }
+
+    /// Whether every agent that a selector can ever select is in the scope, whatever agents report.
+    pub fn allows_selector(&self, selector: &Selector) -> bool {
+        self.allows_agent(&required_labels(selector, false))
+    }
+
+    /// Narrows a selector to the scope, by requiring one of its label sets. `None` if the selector names none of
+    /// several, or contradicts them.
+    pub fn confine(&self, selector: &Selector) -> Option<Selector> {
+        if self.allows_selector(selector) {
+            return Some(selector.clone());
+        }
+        let named = required_labels(selector, true);
+        let only = self.agents.first().filter(|_| self.agents.len() == 1);
+        let set = self.agents.iter().find(|set| set.matches(&named)).or(only)?;
+        set.and(&LabelSet(named))?;
+        let is_implied = |it: &Requirement| {
+            let key = it.key().strip_prefix(LABEL_PREFIX).unwrap_or(it.key());
+            matches!(it.predicate(), Predicate::Is(value) if set.0.get(key) == Some(value))
+        };
+        let rest = selector.requirements().iter().filter(|it| !is_implied(it)).cloned();
+        Selector::try_new(set.requirements().chain(rest).collect()).ok()
+    }
+
+    /// Whether `other` allows nothing that this does not.
+    pub fn contains(&self, other: &Self) -> bool {
+        other.projects.iter().all(|it| self.allows_project(&it.0))
+            && other.configs.iter().all(|it| self.allows_config(&it.0))
+            && other.hosts.iter().all(|it| self.allows_host(&it.0))
+            && other.agents.iter().all(|it| self.allows_agent(&it.0))
+    }
+
+    /// Everything that either allows. Join only scopes that have the same role: the result has one role.
+    #[must_use]
+    pub fn union(mut self, other: &Self) -> Self {
+        self.projects.extend(other.projects.iter().cloned());
+        self.hosts.extend(other.hosts.iter().cloned());
+        self.agents.extend(other.agents.iter().cloned());
+        self.configs.extend(other.configs.iter().cloned());
+        self
+    }
+
+    /// What both allow, where `None` is everywhere.
+    pub fn intersection(one: Option<&Self>, other: Option<&Self>) -> Option<Self> {
+        fn pairs<T: Ord>(
+            one: &BTreeSet<T>,
+            other: &BTreeSet<T>,
+            and: fn(&T, &T) -> Option<T>,
+        ) -> BTreeSet<T> {
+            one.iter().flat_map(|a| other.iter().filter_map(move |b| and(a, b))).collect()
+        }
+        let (Some(one), Some(other)) = (one, other) else { return one.or(other).cloned() };
+        let placement = pairs(&one.placement(), &other.placement(), LabelSet::and);
+        let mut both = if other.contains(one) {
+            one.clone()
+        } else {
+            Self {
+                projects: pairs(&one.projects, &other.projects, Pattern::and),
+                hosts: pairs(&one.hosts, &other.hosts, LabelSet::and),
+                agents: pairs(&one.agents, &other.agents, LabelSet::and),
+                configs: pairs(&one.configs, &other.configs, Pattern::and),
+                placement: None,
+            }
+        };
+        if !placement.iter().all(|it| both.allows_placement(&it.0))
+            || !both.placement().iter().all(|own| placement.iter().any(|it| it.matches(&own.0)))
+        {
+            both.placement = Some(placement);
+        }
+        Some(both)
+    }
+}
+
+/// The labels that a selector requires with `label:key=value`, and with `key=value` too if `or_attributes`.
+fn required_labels(selector: &Selector, or_attributes: bool) -> Labels {
+    let label = |it: &Requirement| {
+        let key = it.key().strip_prefix(LABEL_PREFIX).or(or_attributes.then(|| it.key()))?;
+        let Predicate::Is(value) = it.predicate() else { return None };
+        Some((key.to_owned(), value.clone()))
+    };
+    selector.requirements().iter().filter_map(label).collect()
+}
+
+/// Whether `name` has the form of a project ID in the host protocol.
+fn is_project_id(name: &str) -> bool {
+    let is_valid =
+        |rest: &str| rest.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    name.len() <= 64 && name.strip_prefix("prj_").is_some_and(|rest| !rest.is_empty() && is_valid(rest))
+}
+
+impl Pattern {
+    /// Whether a name matches. Given another pattern's text: whether all of its names do.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.strip_suffix('*').map_or(self.0 == name, |prefix| name.starts_with(prefix))
+    }
+
+    /// The text, with its `*`.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    fn and(&self, other: &Self) -> Option<Self> {
+        if self.matches(&other.0) {
+            Some(other.clone())
+        } else {
+            other.matches(&self.0).then(|| self.clone())
+        }
+    }
+}
+
+impl LabelSet {
+    /// Whether all of the set is among these labels.
+    pub fn matches(&self, labels: &Labels) -> bool {
+        self.0.iter().all(|(key, value)| labels.get(key) == Some(value))
+    }
+
+    pub const fn labels(&self) -> &Labels {
+        &self.0
+    }
+
+    /// Returns the set as label-only selector requirements, which attributes cannot satisfy.
+    pub fn requirements(&self) -> impl Iterator<Item = Requirement> {
+        self.0.iter().filter_map(|(key, value)| {
+            Requirement::try_new(format!("{LABEL_PREFIX}{key}"), Predicate::Is(value.clone())).ok()
+        })
+    }
+
+    fn and(&self, other: &Self) -> Option<Self> {
+        let mut both = self.0.clone();
+        both.extend(other.0.clone());
+        self.matches(&both).then_some(Self(both))
+    }
+}
+
+impl TryFrom<String> for Pattern {
+    type Error = InvalidScope;
+
+    fn try_from(text: String) -> Result<Self, InvalidScope> {
+        let name = text.strip_suffix('*').unwrap_or(&text);
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        if is_plain && (1..=128).contains(&text.len()) {
+            return Ok(Self(text));
+        }
+        Err(InvalidScope::Name(text.chars().take(64).collect()))
+    }
+}
+
+impl TryFrom<String> for LabelSet {
+    type Error = InvalidScope;
+
+    fn try_from(text: String) -> Result<Self, InvalidScope> {
+        if text == "*" {
+            return Ok(Self(Labels::new()));
+        }
+        let parsed = Selector::parse(&text).ok().and_then(|selector| {
+            let labels = required_labels(&selector, true);
+            let is_whole = !labels.is_empty() && labels.len() == selector.requirements().len();
+            (is_whole && LabelChange::replacing(labels.clone()).is_ok()).then_some(Self(labels))
+        });
+        parsed.ok_or_else(|| InvalidScope::Selector(text.chars().take(64).collect()))
+    }
+}
+
+impl From<Pattern> for String {
+    fn from(pattern: Pattern) -> Self {
+        pattern.0
+    }
+}
+
+impl From<LabelSet> for String {
+    fn from(set: LabelSet) -> Self {
+        set.to_string()
+    }
+}
+
+impl fmt::Display for LabelSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let one =
+            |(key, value): (&String, &String)| Requirement::try_new(key, Predicate::Is(value.clone())).ok();
+        let parts: Vec<_> = self.0.iter().filter_map(one).map(|it| it.to_string()).collect();
+        if parts.is_empty() { f.write_str("*") } else { f.write_str(&parts.join(",")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn scope(value: Value) -> Scope {
+        from_value(value).unwrap()
+    }
+
+    #[test]
+    fn only_names_and_label_equalities_make_a_scope() {
+        let text =
+            json!({"projects": ["shop-*"], "hosts": ["*"], "agents": ["a=\"x y\",b=2"], "configs": ["c"]});
+        assert_eq!(json!(scope(text.clone())), text);
+        for bad in ["", "team", "team!=a", "team in (a,b)", "team=a,team=b", "a b=c"] {
+            assert!(LabelSet::try_from(bad.to_owned()).is_err(), "{bad}");
+        }
+        for bad in ["", "a*b", "**", "a/b", "a,b"] {
+            assert!(Pattern::try_from(bad.to_owned()).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_list_has_at_most_100_entries() {
+        let parse = |count| Scope::parse(&vec!["shop".to_owned(); count], &[], &[], &[]).err();
+        assert_eq!([parse(100), parse(101)], [None, Some(InvalidScope::TooMany)]);
+    }
+
+    #[test]
+    fn projects_run_on_the_hosts_of_their_scope_or_anywhere_if_it_names_none() {
+        let allows = |hosts: &[&str], team: &str| {
+            scope(json!({ "hosts": hosts })).allows_placement(&[("team".into(), team.into())].into())
+        };
+        assert_eq!(
+            [allows(&["team=a"], "a"), allows(&["team=a"], "b"), allows(&[], "b")],
+            [true, false, true]
+        );
+    }
+
+    #[test]
+    fn an_intersection_is_within_both() {
+        let one = scope(json!({"projects": ["shop-*", "blog"], "agents": ["team=a"], "hosts": ["team=a"]}));
+        let other =
+            scope(json!({"projects": ["shop-eu*", "shop"], "agents": ["env=prod"], "hosts": ["team=b"]}));
+        let both = Scope::intersection(Some(&one), Some(&other)).unwrap();
+        assert_eq!(
+            json!(both),
+            json!(scope(json!({"projects": ["shop-eu*"], "agents": ["env=prod,team=a"]})))
+        );
+        assert!(both.placement().is_empty());
+        let narrowed = Scope::intersection(Some(&scope(json!({"projects": ["blog"]}))), Some(&one)).unwrap();
+        assert_eq!((narrowed.hosts.len(), narrowed.placement()), (0, one.hosts.clone()));
+        assert!(one.contains(&both) && other.contains(&both) && !both.contains(&one));
+        assert!(!scope(json!({"projects": ["shop"]})).contains(&scope(json!({"projects": ["shop*"]}))));
+        assert_eq!(Scope::intersection(None, Some(&one)), Some(one));
+        assert_eq!(Scope::intersection(None, None), None);
+    }
+
+    #[test]
+    fn a_confined_selector_requires_labels() {
+        let confined = |agents: &[&str], text: &str| {
+            let found = scope(json!({ "agents": agents })).confine(&text.parse().unwrap());
+            found.map(|it| it.to_string())
+        };
+        assert_eq!(confined(&["team=a"], "os=linux").unwrap(), "label:team=a,os=linux");
+        assert_eq!(confined(&["team=a", "team=b"], "team=b").unwrap(), "label:team=b");
+        assert_eq!(confined(&["*"], "os=linux").unwrap(), "os=linux");
+        assert_eq!(confined(&["team=a", "team=b"], "os=linux"), None);
+        assert_eq!(confined(&["team=a"], "team=b"), None);
+        assert_eq!(confined(&[], ""), None);
+    }
+}

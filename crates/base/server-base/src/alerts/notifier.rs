@@ -1,0 +1,42 @@
+//! Queues the messages that are due for each channel.
+
+use std::time::Duration;
+
+use model::alert::ChannelKind;
+use model::alert::notify::{self, AlertSnapshot, Receiver};
+use store::{Store, StoreError};
+
+use crate::tasks::every;
+use crate::{clock, error_chain};
+
+const PERIOD: Duration = Duration::from_secs(1);
+
+pub(crate) async fn run(store: Store) {
+    let mut ticks = every(PERIOD);
+    loop {
+        ticks.tick().await;
+        if let Err(error) = queue_due(&store).await {
+            tracing::error!(error = %error_chain(&error), "cannot queue alert notifications; retrying");
+        }
+    }
+}
+
+async fn queue_due(store: &Store) -> Result<(), StoreError> {
+    let channels = store.channels().await?;
+    let alerts = if channels.is_empty() { Vec::new() } else { store.current_alerts().await? };
+    if alerts.is_empty() {
+        return Ok(());
+    }
+    let now = clock::now();
+    let (silences, rules) = (store.silences(now).await?, store.alert_rules().await?);
+    let world = AlertSnapshot { alerts: &alerts, silences: &silences, rules: &rules, now };
+    for channel in &channels {
+        let (settings, sent) = (&channel.settings, store.sent_alerts(channel).await?);
+        let tracks_incidents = settings.kind == ChannelKind::PagerDuty;
+        for message in notify::due(world, Receiver { route: &settings.route, sent: &sent, tracks_incidents })
+        {
+            store.queue_message(channel, message, now).await?;
+        }
+    }
+    Ok(())
+}

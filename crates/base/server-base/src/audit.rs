@@ -1,0 +1,226 @@
+//! /api/v1/audit: paginated listing and export of the audit log.
+
+use api_base::audit::{AuditActor, AuditFilter, AuditItem, AuditPage};
+use axum::Json;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use futures_util::Stream;
+use model::{Role, UnixMillis};
+use redact::{MASK, redact_message};
+use serde_json::Value;
+use store::{AuditOrder, AuditQuery, AuditRecord, Store, StoreError};
+
+use crate::clock::{self, rfc3339};
+use crate::http::caller::Caller;
+use crate::http::context::Context;
+use crate::http::problem::ApiError;
+use crate::http::request::Parameters;
+
+const FILTER: [&str; 6] = ["q", "actor", "action", "object", "since", "until"];
+/// Maximum length of a filter value, in bytes.
+const MAX_TEXT: usize = 256;
+const MAX_WORDS: usize = 12;
+const MAX_SEARCH: usize = 4096;
+/// The keys that [`mask`] changes.
+const MASKED: &[&str] = &["hash", "message", "description", "command", "dump_command", "restore_command"];
+/// Number of entries read per query during an export.
+const EXPORT_BATCH_SIZE: u32 = 500;
+
+/// Lists audit log entries, newest first.
+#[utoipa::path(get, path = "/audit", operation_id = "list_audit", tag = "access",
+    params(AuditFilter,
+        ("q" = Option<String>, Query, description = "Up to 12 words that must all occur in an entry, or in the name of \
+            its agent or assigned configuration. `word|ACTION|ACTION` also matches entries with one of these actions."),
+        ("limit" = Option<u32>, Query, description = "Page size, 1 to 500. Default: 100."),
+        ("cursor" = Option<String>, Query, description = "`next_cursor` of the previous page.")),
+    responses((status = OK, description = "A page of the audit log.", body = AuditPage)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+    parameters: Parameters,
+) -> Result<Json<AuditPage>, ApiError> {
+    let parameters = parameters.only(&[&FILTER[..], &["limit", "cursor"]].concat())?;
+    let masked = if caller.role() < Role::Operator { MASKED } else { &[] };
+    let query = AuditQuery { scope: caller.scope().cloned(), masked, ..query(&parameters)? };
+    let limit = parameters
+        .parse("limit", "a number from 1 to 500", |text| {
+            text.parse::<u32>().ok().filter(|limit| (1..=500).contains(limit))
+        })?
+        .unwrap_or(100);
+    let before =
+        parameters.parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?;
+    let order = AuditOrder::NewestBefore(before.unwrap_or(i64::MAX));
+    let mut records = context.store.audit(query.clone(), order, limit + 1).await?;
+    let total = context.store.audit_count(query).await?;
+    let is_last = records.len() <= limit as usize;
+    records.truncate(limit as usize);
+    let next_cursor = records.last().filter(|_| !is_last).map(|record| record.id.to_string());
+    if !masked.is_empty() {
+        let states = records.iter_mut().flat_map(|it| it.before.iter_mut().chain(&mut it.after));
+        states.for_each(|state| mask(&context, &caller, state));
+    }
+    Ok(Json(AuditPage { items: records.into_iter().map(item).collect(), next_cursor, total }))
+}
+
+/// Masks what viewers cannot read on the resource's own route either.
+fn mask(context: &Context, caller: &Caller, state: &mut Value) {
+    for (key, value) in state.as_object_mut().into_iter().flatten() {
+        match (key.as_str(), value) {
+            ("hash", Value::String(hash)) => caller.mask_hash(&context.sealer, hash),
+            ("message" | "description", Value::String(text)) => *text = redact_message(text),
+            ("command", Value::Array(words)) => {
+                let program = words.first().and_then(|it| it.as_str()?.split_whitespace().next());
+                *words = program.map(Value::from).into_iter().collect();
+            }
+            ("dump_command" | "restore_command", Value::String(text)) => MASK.clone_into(text),
+            (_, value) => mask(context, caller, value),
+        }
+    }
+}
+
+/// Exports the audit log, oldest first. Requires the admin role.
+#[utoipa::path(get, path = "/audit/export", operation_id = "export_audit", tag = "access",
+    params(AuditFilter, ("q" = Option<String>, Query, description = "Words to search for, as in `GET /audit`."),
+        ("format" = Option<String>, Query, description = "`csv` or `ndjson` (default).")),
+    responses((status = OK, description = "All matching entries.", body = String,
+        content_type = "application/x-ndjson")))]
+pub(super) async fn export(
+    State(context): State<Context>,
+    caller: Caller,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Admin)?;
+    let parameters = parameters.only(&[&FILTER[..], &["format"]].concat())?;
+    let query = query(&parameters)?;
+    let format = parameters.parse("format", "csv or ndjson", Format::parse)?.unwrap_or(Format::Ndjson);
+    let (media, name) = match format {
+        Format::Csv => ("text/csv; charset=utf-8; header=present", "audit.csv"),
+        Format::Ndjson => ("application/x-ndjson", "audit.ndjson"),
+    };
+    let disposition = format!("attachment; filename=\"{name}\"");
+    let chunks = export_stream(context.store.clone(), query, format);
+    let headers = [(header::CONTENT_TYPE, media.to_owned()), (header::CONTENT_DISPOSITION, disposition)];
+    Ok((headers, Body::from_stream(chunks)).into_response())
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Format {
+    Csv,
+    Ndjson,
+}
+
+impl Format {
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "csv" => Some(Self::Csv),
+            "ndjson" => Some(Self::Ndjson),
+            _ => None,
+        }
+    }
+}
+
+/// Streams the export in batches, so that a long audit log is never fully in memory.
+fn export_stream(
+    store: Store,
+    query: AuditQuery,
+    format: Format,
+) -> impl Stream<Item = Result<Bytes, StoreError>> {
+    let head = match format {
+        // Without the byte order mark, Excel reads the file in a legacy code page.
+        Format::Csv => "\u{feff}id,at,actor_kind,actor,address,action,object,before,after\r\n",
+        Format::Ndjson => "",
+    };
+    let start = (Some(0), head.to_owned());
+    futures_util::stream::unfold(start, move |(after, mut text)| {
+        let (store, query) = (store.clone(), query.clone());
+        async move {
+            let records = match store.audit(query, AuditOrder::OldestAfter(after?), EXPORT_BATCH_SIZE).await {
+                Ok(records) => records,
+                Err(error) => return Some((Err(error), (None, String::new()))),
+            };
+            let next = records
+                .last()
+                .map(|record| record.id)
+                .filter(|_| records.len() == EXPORT_BATCH_SIZE as usize);
+            records.into_iter().for_each(|record| text.push_str(&line(item(record), format)));
+            Some((Ok(Bytes::from(text)), (next, String::new())))
+        }
+    })
+}
+
+fn line(item: AuditItem, format: Format) -> String {
+    match format {
+        Format::Ndjson => serde_json::to_string(&item).unwrap_or_default() + "\n",
+        Format::Csv => {
+            let AuditItem { id, at, actor, address, action, object, before, after } = item;
+            let json =
+                |value: Option<serde_json::Value>| value.map_or(String::new(), |value| value.to_string());
+            let fields = [id, at, actor.kind, actor.name, address, action, object, json(before), json(after)];
+            fields.map(|field| csv(&field)).join(",") + "\r\n"
+        }
+    }
+}
+
+/// Escapes a field according to RFC 4180. Prefixes an apostrophe if a spreadsheet would read it as a formula.
+fn csv(field: &str) -> String {
+    let guard = if field.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
+    let text = format!("{guard}{field}");
+    if text.contains([',', '"', '\r', '\n']) { format!("\"{}\"", text.replace('"', "\"\"")) } else { text }
+}
+
+fn query(parameters: &Parameters) -> Result<AuditQuery, ApiError> {
+    let text = |name: &str| match parameters.get(name) {
+        Some(text) if text.len() > MAX_TEXT => {
+            Err(ApiError::parameter(name, format!("{name} is longer than {MAX_TEXT} bytes")))
+        }
+        other => Ok(other.map(str::to_owned)),
+    };
+    let timestamp = |name: &str| {
+        parameters.parse(name, "a timestamp such as 2026-11-30T03:04:05Z", |text| -> Option<UnixMillis> {
+            clock::parse(text)
+        })
+    };
+    let words = parameters.parse("q", "at most 12 words and 4096 bytes", |text| {
+        let words: Vec<_> = text.split_whitespace().map(str::to_owned).collect();
+        (words.len() <= MAX_WORDS && text.len() <= MAX_SEARCH).then_some(words)
+    })?;
+    Ok(AuditQuery {
+        actor: text("actor")?,
+        action: text("action")?,
+        object: text("object")?,
+        since: timestamp("since")?,
+        until: timestamp("until")?,
+        scope: None,
+        words: words.unwrap_or_default(),
+        masked: &[],
+    })
+}
+
+fn item(record: AuditRecord) -> AuditItem {
+    let AuditRecord { id, at, actor_kind, actor, address, action, object, before, after } = record;
+    AuditItem {
+        id: id.to_string(),
+        at: rfc3339(at),
+        actor: AuditActor { kind: actor_kind, name: actor },
+        address,
+        action,
+        object,
+        before,
+        after,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn csv_fields_are_quoted_and_formulas_escaped() {
+        assert_eq!(csv("user/admin"), "user/admin");
+        assert_eq!(csv("a,\"b\"\n"), "\"a,\"\"b\"\"\n\"");
+        assert_eq!(csv("=1+1"), "'=1+1");
+        assert_eq!(csv("@SUM(1,2)"), "\"'@SUM(1,2)\"");
+    }
+}

@@ -1,0 +1,83 @@
+//! Replaces the wall clock and the random source of one Tokio runtime, for tests.
+//!
+//! The server reads monotonic time from Tokio, wall time from [`crate::clock`] and randomness from [`crate::random`]. On
+//! a paused runtime with a [`Simulation`], all three are under the test's control. Other runtimes are not affected.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use opamp_proto::hash::sha256;
+use time::OffsetDateTime;
+use tokio::runtime::{Handle, Id};
+use tokio::time::Instant;
+
+use crate::lock;
+
+/// Saves a real server from taking the lock.
+static IN_USE: AtomicBool = AtomicBool::new(false);
+static RUNTIMES: Mutex<Vec<(Id, Arc<Simulation>)>> = Mutex::new(Vec::new());
+
+#[derive(Debug)]
+pub struct Simulation {
+    origin: Instant,
+    start: OffsetDateTime,
+    seed: u64,
+    blocks: AtomicU64,
+}
+
+impl Simulation {
+    /// Makes the current runtime's wall clock run from `start`, and derives its random bytes from `seed`.
+    pub fn install(start: OffsetDateTime, seed: u64) {
+        let simulation = Self { origin: Instant::now(), start, seed, blocks: AtomicU64::new(0) };
+        lock(&RUNTIMES).push((Handle::current().id(), Arc::new(simulation)));
+        IN_USE.store(true, Ordering::Release);
+    }
+
+    pub fn current() -> Option<Arc<Self>> {
+        let id = IN_USE.load(Ordering::Acquire).then(Handle::try_current)?.ok()?.id();
+        lock(&RUNTIMES)
+            .iter()
+            .rev()
+            .find(|(runtime, _)| *runtime == id)
+            .map(|(_, simulation)| simulation.clone())
+    }
+
+    pub(crate) fn now(&self) -> OffsetDateTime {
+        self.start + self.origin.elapsed()
+    }
+
+    pub(crate) fn fill(&self, bytes: &mut [u8]) {
+        for chunk in bytes.chunks_mut(32) {
+            let counter = self.blocks.fetch_add(1, Ordering::Relaxed);
+            let block = sha256(&[self.seed.to_le_bytes(), counter.to_le_bytes()].concat());
+            chunk.copy_from_slice(&block[..chunk.len()]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::runtime::Builder;
+
+    use super::*;
+    use crate::{clock, random};
+
+    /// The time and some random bytes after an hour, as a blocking thread sees them.
+    fn run(seed: u64) -> (i64, [u8; 40]) {
+        Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(async {
+            Simulation::install(OffsetDateTime::UNIX_EPOCH, seed);
+            tokio::time::sleep(Duration::from_secs(3600)).await;
+            tokio::task::spawn_blocking(|| (clock::now().0, random::bytes().unwrap())).await.unwrap()
+        })
+    }
+
+    #[test]
+    fn a_seed_reproduces_time_and_randomness_on_its_runtime_only() {
+        assert_eq!(run(1), run(1));
+        assert_eq!(run(1).0, 3_600_000);
+        assert_ne!(run(1).1, run(2).1);
+        assert!(Simulation::current().is_none() && clock::now().0 > 1_700_000_000_000);
+    }
+}

@@ -1,0 +1,380 @@
+//! The `Store` handle. It opens the database, starts the threads and dispatches calls to them. The operations are in
+//! the other modules.
+
+use std::any::Any;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use model::{ServerEpoch, UnixMillis};
+use tokio::sync::{Notify, oneshot};
+
+use crate::error::StoreError;
+use crate::open::{self, Opened};
+use crate::options::{OpenOptions, Purpose};
+use crate::postgres::{self, Role, Session, Target};
+use crate::queue::Queue;
+use crate::reader::{self, ReadQueue, Reader};
+use crate::sql::Connection;
+use crate::vault::Vault;
+use crate::writer::{self, Body, Db, Durability, Extension, Job, Kind, Outcome, WriteQueue};
+
+/// A cloneable handle to the database. When the last handle is dropped, or on `Store::close`, queued writes are flushed
+/// and the threads stop.
+#[derive(Clone)]
+pub struct Store {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    writes: WriteQueue,
+    reads: ReadQueue,
+    /// Leases and notices. On SQLite this is `reads`.
+    urgent: ReadQueue,
+    /// `None` on SQLite.
+    target: Option<Arc<Target>>,
+    notifications: Arc<Notify>,
+    stop_listening: Arc<Notify>,
+    running: Mutex<Running>,
+    epoch: ServerEpoch,
+    path: PathBuf,
+    busy_timeout: Duration,
+    /// Whether the attribute index has deferred updates.
+    index_stale: Arc<AtomicBool>,
+    vault: Vault,
+    blocks_caller: bool,
+}
+
+/// The resources that keep the database open until the store is closed.
+struct Running {
+    threads: Vec<JoinHandle<()>>,
+    /// Held until the threads have ended, so that no second server opens the file.
+    lock: Option<File>,
+}
+
+impl std::fmt::Debug for Store {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Store").field("location", &self.location()).field("epoch", &self.inner.epoch).finish()
+    }
+}
+
+impl Store {
+    /// Opens the database, creates or upgrades its schema, and starts the threads. `now` timestamps any upgrade and
+    /// backup, and the server's start. Blocks; call it before the runtime starts or on a blocking thread.
+    pub fn open(options: OpenOptions, now: UnixMillis) -> Result<Self, StoreError> {
+        Self::open_with(options, now, Box::new(()))
+    }
+
+    /// Like [`Store::open`], with state for [`Store::write_extended`].
+    pub fn open_with(
+        options: OpenOptions,
+        now: UnixMillis,
+        extension: Box<dyn Extension>,
+    ) -> Result<Self, StoreError> {
+        let Some(url) = &options.database_url else {
+            let opened = open::sqlite(&options, now).map_err(|error| error.with_path(&options.path))?;
+            return Self::start(&options, opened, None, extension);
+        };
+        let target = Target::new(url)?;
+        postgres::off_runtime(|| {
+            Self::start(&options, open::postgres(&target, &options, now)?, Some(target), extension)
+        })
+    }
+
+    fn start(
+        options: &OpenOptions,
+        opened: Opened,
+        target: Option<Arc<Target>>,
+        extension: Box<dyn Extension>,
+    ) -> Result<Self, StoreError> {
+        let Opened { epoch, writer, readers, lock } = opened;
+        let serves = options.purpose == Purpose::Serve;
+        let reads: ReadQueue = Arc::new(Queue::new());
+        let inner = Inner {
+            writes: Arc::new(Queue::new()),
+            urgent: if target.is_some() { Arc::new(Queue::new()) } else { Arc::clone(&reads) },
+            reads,
+            target,
+            notifications: Arc::default(),
+            stop_listening: Arc::default(),
+            running: Mutex::new(Running { threads: Vec::new(), lock }),
+            epoch: ServerEpoch(epoch),
+            path: options.path.clone(),
+            busy_timeout: options.busy_timeout,
+            // Assume a stale index until the writer has checked.
+            index_stale: Arc::new(AtomicBool::new(serves)),
+            vault: Vault::default(),
+            blocks_caller: options.blocks_caller,
+        };
+        for (index, conn) in readers.into_iter().enumerate() {
+            let queue = Arc::clone(&inner.reads);
+            inner.spawn(format!("store-read-{index}"), move || reader::run(&Reader { conn }, &queue))?;
+        }
+        let (queue, index_stale) = (Arc::clone(&inner.writes), Arc::clone(&inner.index_stale));
+        inner.spawn("store-write".to_owned(), move || {
+            let _abandon = AbandonOnDrop(&queue);
+            writer::run(&writer, epoch, &queue, extension, serves.then_some(&index_stale));
+        })?;
+        if let Some(target) = &inner.target {
+            let (conn, queue) = (Session::connection(target, Role::Lease)?, Arc::clone(&inner.urgent));
+            inner.spawn("store-lease".to_owned(), move || reader::run(&Reader { conn }, &queue))?;
+        }
+        if let Some(target) = inner.target.as_ref().filter(|_| serves) {
+            let session = Session::new(target, Role::Listen(Arc::clone(&inner.notifications)))?;
+            let stop = Arc::clone(&inner.stop_listening);
+            inner.spawn("store-listen".to_owned(), move || crate::cluster::listen(&session, &stop))?;
+        }
+        Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Whether other servers can share the database, as on PostgreSQL.
+    pub fn is_shared(&self) -> bool {
+        self.inner.target.is_some()
+    }
+
+    /// The database's path, or its URL without the password.
+    pub fn location(&self) -> String {
+        self.target().map_or_else(|| self.path().display().to_string(), |target| target.location.clone())
+    }
+
+    /// Returns this server's epoch, or the latest one when opened for administration.
+    pub fn server_epoch(&self) -> ServerEpoch {
+        self.inner.epoch
+    }
+
+    /// The SQLite file. On PostgreSQL it does not exist.
+    pub fn path(&self) -> &Path {
+        &self.inner.path
+    }
+
+    /// Returns the bytes available to this process on the disk that holds `Store::path`.
+    pub async fn free_space(&self) -> Result<u64, StoreError> {
+        let path = Path::new(".").join(self.path());
+        self.read(move |_| {
+            let directory = path.parent().unwrap_or(&path);
+            let disk = nix::sys::statvfs::statvfs(directory).map_err(|error| StoreError::File {
+                action: "get the free space of",
+                path: directory.to_owned(),
+                source: error.into(),
+            })?;
+            // The width of these fields depends on the platform.
+            let bytes = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
+            Ok(u64::try_from(bytes).unwrap_or(u64::MAX))
+        })
+        .await
+    }
+
+    /// Flushes queued writes, stops the threads and releases the file, even if other handles exist. Later calls on any
+    /// handle return `StoreError::Closed`. Blocks until done.
+    pub fn close(&self) {
+        self.inner.close();
+    }
+
+    /// Runs `body` in the writer's transaction.
+    pub async fn write<T, F>(
+        &self,
+        durability: Durability,
+        weight: usize,
+        mut body: F,
+    ) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnMut(&mut Db<'_>) -> Result<T, StoreError> + Send + 'static,
+    {
+        typed(self.call(durability, weight, Kind::Other, Box::new(move |db, _| erased(body(db)))).await)
+    }
+
+    /// Like [`Store::write`], and also passes the writer's [`Extension`].
+    pub async fn write_extended<T: Send + 'static>(
+        &self,
+        durability: Durability,
+        weight: usize,
+        kind: Kind,
+        mut body: impl FnMut(Db<'_>, &mut dyn Any) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        let body: Body = Box::new(move |db, extension| erased(body(db.clone(), extension)));
+        typed(self.call(durability, weight, kind, body).await)
+    }
+
+    async fn call(&self, durability: Durability, weight: usize, kind: Kind, body: Body) -> Outcome {
+        let (reply, response) = oneshot::channel();
+        self.inner.writes.push(Job { durability, weight, kind, body, value: None, reply });
+        self.outcome(response).await
+    }
+
+    /// Runs `body` on a reader, which sees all committed data and an up-to-date attribute index.
+    pub async fn read<T, F>(&self, body: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
+    {
+        typed(self.read_indexed(Box::new(move |reader| erased(body(reader)))).await)
+    }
+
+    async fn read_indexed(&self, body: ReadBody) -> Outcome {
+        if self.inner.index_stale.load(Ordering::Acquire) {
+            // Any write flushes the index. If it fails, the read proceeds with a stale one.
+            let _ = self.write(Durability::WriteBehind, 1, |_| Ok(())).await;
+        }
+        self.run_on(&self.inner.reads, body).await
+    }
+
+    /// Runs `body` outside any transaction. On PostgreSQL it uses a connection that lists and writes cannot block.
+    pub async fn run_urgent<T, F>(&self, body: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Connection) -> Result<T, StoreError> + Send + 'static,
+    {
+        typed(self.run_on(&self.inner.urgent, Box::new(move |reader| erased(body(&reader.conn)))).await)
+    }
+
+    async fn run_on(&self, queue: &ReadQueue, body: ReadBody) -> Outcome {
+        let (reply, response) = oneshot::channel();
+        queue.push(Box::new(move |reader: &Reader| {
+            // The caller may have been cancelled.
+            let _ = reply.send(body(reader));
+        }));
+        self.outcome(response).await
+    }
+
+    async fn outcome(&self, response: oneshot::Receiver<Outcome>) -> Outcome {
+        let outcome = if self.inner.blocks_caller {
+            let outcome = block_on(response);
+            // Other tasks still interleave at every call, as they do in production.
+            tokio::task::yield_now().await;
+            outcome
+        } else {
+            response.await
+        };
+        outcome.unwrap_or(Err(StoreError::Closed)).map_err(|error| error.with_path(self.path()))
+    }
+
+    /// Like [`Store::read`], with every statement seeing the same committed state.
+    pub async fn read_snapshot<T, F>(&self, body: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Reader) -> Result<T, StoreError> + Send + 'static,
+    {
+        self.read(move |reader| {
+            let _snapshot = reader.conn.snapshot()?;
+            body(reader)
+        })
+        .await
+    }
+
+    pub fn vault(&self) -> Vault {
+        self.inner.vault.clone()
+    }
+
+    pub(crate) fn busy_timeout(&self) -> Duration {
+        self.inner.busy_timeout
+    }
+
+    pub(crate) fn target(&self) -> Option<&Arc<Target>> {
+        self.inner.target.as_ref()
+    }
+
+    pub(crate) fn notifications(&self) -> &Notify {
+        &self.inner.notifications
+    }
+}
+
+/// Waits for a reply without yielding to the runtime.
+fn block_on<F: Future>(reply: F) -> F::Output {
+    struct Unpark(std::thread::Thread);
+
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    let mut reply = std::pin::pin!(tokio::task::unconstrained(reply));
+    loop {
+        match reply.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => std::thread::park(),
+        }
+    }
+}
+
+type ReadBody = Box<dyn FnOnce(&Reader) -> Outcome + Send>;
+
+fn erased<T: Send + 'static>(result: Result<T, StoreError>) -> Outcome {
+    Ok(Box::new(result?))
+}
+
+/// The inverse of [`erased`].
+fn typed<T: 'static>(outcome: Outcome) -> Result<T, StoreError> {
+    match outcome?.downcast() {
+        Ok(value) => Ok(*value),
+        Err(_) => unreachable!("a call is answered with the result of its own body"),
+    }
+}
+
+impl Inner {
+    fn spawn(&self, name: String, body: impl FnOnce() + Send + 'static) -> Result<(), StoreError> {
+        let thread = std::thread::Builder::new().name(name).spawn(body).map_err(|source| {
+            StoreError::File { action: "start a thread for", path: self.path.clone(), source }
+        })?;
+        self.running.lock().unwrap_or_else(PoisonError::into_inner).threads.push(thread);
+        Ok(())
+    }
+
+    fn close(&self) {
+        self.writes.close();
+        self.reads.close();
+        self.urgent.close();
+        self.stop_listening.notify_one();
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        for thread in running.threads.drain(..) {
+            if thread.join().is_err() {
+                tracing::error!("a database thread panicked");
+            }
+        }
+        running.lock = None;
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+/// Abandons the write queue when the writer exits or panics, so that callers do not wait forever.
+struct AbandonOnDrop<'a>(&'a WriteQueue);
+
+impl Drop for AbandonOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.abandon();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_snapshot_does_not_see_a_commit_between_its_statements() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("muster.db");
+        let store = Store::open(OpenOptions::administer(path.clone(), "test"), UnixMillis(0)).unwrap();
+        let count = |reader: &Reader| {
+            Ok(reader.conn.query_row("SELECT count(*) FROM content_blob", [], |row| row.get::<_, i64>(0))?)
+        };
+        let counts = store.read_snapshot(move |reader| {
+            let before = count(reader)?;
+            rusqlite::Connection::open(path)?
+                .execute("INSERT INTO content_blob VALUES ('a', 'k', 0, x'00')", [])?;
+            Ok((before, count(reader)?))
+        });
+        assert_eq!(counts.await.unwrap(), (0, 0));
+        assert_eq!(store.read(count).await.unwrap(), 1);
+    }
+}

@@ -1,0 +1,54 @@
+//! Conversions between columns and numbers, timestamps and IDs.
+
+use model::{CredentialId, TokenHash, UnixMillis};
+use opamp_proto::InstanceUid;
+
+use crate::error::StoreError;
+use crate::sql::{self, Row};
+
+/// Reinterprets the bits as signed, because SQL has no unsigned 64-bit type.
+pub const fn signed(number: u64) -> i64 {
+    number.cast_signed()
+}
+
+/// The inverse of `signed`.
+pub const fn unsigned(number: i64) -> u64 {
+    number.cast_unsigned()
+}
+
+pub fn millis(row: &Row<'_>, column: usize) -> sql::Result<UnixMillis> {
+    row.get(column).map(UnixMillis)
+}
+
+pub fn optional_millis(row: &Row<'_>, column: usize) -> sql::Result<Option<UnixMillis>> {
+    Ok(row.get::<_, Option<i64>>(column)?.map(UnixMillis))
+}
+
+pub fn credential_id(row: &Row<'_>, column: usize) -> sql::Result<CredentialId> {
+    row.get(column).map(CredentialId)
+}
+
+pub fn hash(row: &Row<'_>, column: usize) -> sql::Result<TokenHash> {
+    row.get(column).map(TokenHash)
+}
+
+pub fn uid(bytes: &[u8]) -> Result<InstanceUid, StoreError> {
+    InstanceUid::try_from_slice(bytes).map_err(|_| StoreError::Corrupt("instance_uid"))
+}
+
+pub fn optional_uid(bytes: Option<Vec<u8>>) -> Result<Option<InstanceUid>, StoreError> {
+    bytes.map(|bytes| uid(&bytes)).transpose()
+}
+
+/// Returns a `LIKE` pattern, with `\` as escape, that matches `text` anywhere in `lower(column)`.
+pub fn like_pattern(text: &str) -> String {
+    let mut pattern = String::from("%");
+    for c in text.chars().take(256) {
+        if matches!(c, '%' | '_' | '\\') {
+            pattern.push('\\');
+        }
+        pattern.push(c.to_ascii_lowercase());
+    }
+    pattern.push('%');
+    pattern
+}

@@ -1,0 +1,25 @@
+//! Agent configurations: file sets ([`files`]), validation ([`check`](mod@check)), [`diff`](mod@diff),
+//! [`drift`](mod@drift) detection and secret references ([`secret`]). [`collector`] holds what is
+//! specific to the OpenTelemetry Collector, [`bridge`] what is specific to its Kubernetes OpAMP Bridge, and [`restore`]
+//! what undoes a first rollout. Pure, and bounded on untrusted input.
+
+pub mod bridge;
+pub mod check;
+pub mod collector;
+pub mod components;
+pub mod diff;
+pub mod document;
+pub mod drift;
+pub mod files;
+pub mod graph;
+pub mod layers;
+mod merge;
+pub mod restore;
+pub mod secret;
+pub mod show;
+pub mod yaml;
+
+pub use check::{Problem, Severity, check};
+pub use diff::{Change, Difference, diff};
+pub use drift::{Drift, drift};
+pub use files::{ConfigFile, ConfigFiles, Format, InvalidFiles};

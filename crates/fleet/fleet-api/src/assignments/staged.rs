@@ -1,0 +1,123 @@
+//! Staged rollouts: the strategy, the requests that carry one, and a rollout's stage and timeline.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::states;
+
+/// How a rollout proceeds. In a request, omitted fields keep the assignment's value or the default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RolloutStrategy {
+    /// How long the first stage must stay healthy, up to 7 days. Default: 60, or 0 for a single batch of 100%.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub soak_seconds: Option<u64>,
+    /// The same for later stages. Default: a quarter of `soak_seconds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub later_soak_seconds: Option<u64>,
+    /// Up to 20 increasing, cumulative percentages, such as `[1, 10, 50]`; a final 100 is implied. Empty: equal
+    /// batches of `batch_percent`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stages: Option<Vec<u32>>,
+    /// A selector for the agents of an extra first stage. Empty: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<String>,
+    /// After which stages an operator must approve: `none` (default), `first` or `every`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<states::StageApproval>)]
+    pub approval: Option<String>,
+    /// How many agents may fail: a count such as `2`, or a share of the released agents such as `5%`. Default: `0`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure_budget: Option<String>,
+    /// `pause` (default) or `rollback`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<states::OnFailure>)]
+    pub on_failure: Option<String>,
+    /// Whether to watch the delivery of agents that send their own metrics to the server. Default: true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub telemetry_gate: Option<bool>,
+}
+
+impl RolloutStrategy {
+    /// Whether no field is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Progress of the current or last rollout.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutStage {
+    /// How many stages were released.
+    pub number: u32,
+    /// While `rolling`: `applying`, `soaking`, `verifying` (a gate lacks evidence) or `awaiting approval`.
+    #[schema(value_type = Option<states::StagePhase>, required)]
+    pub phase: Option<String>,
+    /// While `soaking`, when that ends at the earliest, RFC 3339.
+    #[schema(required)]
+    pub soak_ends_at: Option<String>,
+    /// Agents that failed a gate and count against the failure budget.
+    pub failures: u64,
+    /// How many the budget allows for the agents released so far.
+    pub failures_allowed: u64,
+    /// Released agents that the telemetry gate watches.
+    pub telemetry_agents: u64,
+    /// Agents that an automatic rollback returns to their previous revision.
+    pub reverted: u64,
+    /// Agents that cannot be rolled back, because the server does not have their previous configuration.
+    pub not_reverted: u64,
+    /// When the rollout started, RFC 3339.
+    pub started_at: String,
+}
+
+/// How many agents each gate of a rollout covers. `null` means that the gate is off; 0, that it sees nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GateCoverage {
+    /// In a preview, the connected agents that would get the revision. Later, the agents released so far.
+    pub agents: u64,
+    /// Those that report health and were healthy before.
+    pub health: u64,
+    /// Those that report the health of their components.
+    #[schema(required)]
+    pub components: Option<u64>,
+    /// Those whose delivery is checked using their own metrics.
+    #[schema(required)]
+    pub telemetry: Option<u64>,
+    /// In a preview, the agents that can validate the revision before the first stage. Later, those that accepted it.
+    #[schema(required)]
+    pub validation: Option<u64>,
+}
+
+/// Response of `GET /assignments/{id}/timeline`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutTimeline {
+    /// Samples of the current or last rollout, oldest first: one at each change of stage or state, and one every
+    /// 2 seconds or 1% of the rollout's age.
+    pub points: Vec<RolloutPoint>,
+}
+
+/// A sample of a rollout's progress.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RolloutPoint {
+    /// RFC 3339 timestamp.
+    pub at: String,
+    /// The assignment's state.
+    #[schema(value_type = states::AssignmentState)]
+    pub state: String,
+    /// How many stages were released.
+    pub stage: u32,
+    /// Agents that were released.
+    pub released: u64,
+    /// Of those, how many run the revision and have passed every gate so far.
+    pub healthy: u64,
+    /// Of those, how many failed a gate.
+    pub failed: u64,
+    /// Of those, how many are back on their previous revision.
+    pub reverted: u64,
+    /// Mean items sent per second by a released agent; `null` without own metrics.
+    #[schema(required)]
+    pub updated_sent_per_second: Option<f64>,
+    /// The same for the assignment's other agents.
+    #[schema(required)]
+    pub others_sent_per_second: Option<f64>,
+}

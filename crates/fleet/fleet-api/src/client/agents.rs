@@ -1,0 +1,51 @@
+//! Calls for agents and enrolment tokens.
+
+use api_base::ClientError;
+use api_base::client::path_part;
+use reqwest::Method;
+
+use super::Client;
+use crate::agents::{AgentDetail, AgentPage, AgentQuery};
+use crate::history::{Messages, Timeline};
+use crate::tokens::{CreatedToken, NewToken, TokenList};
+
+impl Client {
+    /// `GET /agents`.
+    pub async fn agents(&self, query: &AgentQuery) -> Result<AgentPage, ClientError> {
+        let path = match query.to_query_string() {
+            text if text.is_empty() => "/agents".to_owned(),
+            text => format!("/agents?{text}"),
+        };
+        self.get(&path).await
+    }
+
+    /// `GET /agents/{uid}`.
+    pub async fn agent(&self, uid: &str) -> Result<AgentDetail, ClientError> {
+        self.get(&format!("/agents/{}", path_part(uid))).await
+    }
+
+    /// `GET /agents/{uid}/timeline`.
+    pub async fn timeline(&self, uid: &str) -> Result<Timeline, ClientError> {
+        self.get(&format!("/agents/{}/timeline", path_part(uid))).await
+    }
+
+    /// `GET /agents/{uid}/messages`.
+    pub async fn messages(&self, uid: &str) -> Result<Messages, ClientError> {
+        self.get(&format!("/agents/{}/messages", path_part(uid))).await
+    }
+
+    /// `GET /tokens`.
+    pub async fn tokens(&self) -> Result<TokenList, ClientError> {
+        self.get("/tokens").await
+    }
+
+    /// `POST /tokens`.
+    pub async fn create_token(&self, token: &NewToken) -> Result<CreatedToken, ClientError> {
+        self.send(Method::POST, "/tokens", Some(token)).await
+    }
+
+    /// `DELETE /tokens/{id}`.
+    pub async fn revoke_token(&self, id: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/tokens/{}", path_part(id))).await
+    }
+}

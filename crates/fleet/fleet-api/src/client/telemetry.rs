@@ -1,0 +1,16 @@
+//! Client methods for staged rollouts and Collector pipelines.
+
+use api_base::ClientError;
+use api_base::client::path_part;
+use reqwest::Method;
+
+use super::Client;
+use crate::assignments::Assignment;
+
+impl Client {
+    /// `POST /assignments/{id}/approve`.
+    pub async fn approve_stage(&self, id: &str, if_match: Option<&str>) -> Result<Assignment, ClientError> {
+        let path = format!("/assignments/{}/approve", path_part(id));
+        self.exchange((Method::POST, &path), if_match, None::<&()>).await.map(|answer| answer.value)
+    }
+}

@@ -1,0 +1,117 @@
+//! Restart commands (/api/v1/restarts) and custom messages (/api/v1/agents/{uid}/custom-messages).
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::states;
+
+/// The largest payload of a custom message, in bytes.
+pub const MAX_CUSTOM_DATA: usize = 256 * 1024;
+
+/// Body of `POST /restarts`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewAgentRestart {
+    /// These agents, by instance_uid. Excludes `selector`.
+    pub agents: Option<Vec<String>>,
+    /// The agents that match; empty: every agent. Excludes `agents`.
+    pub selector: Option<String>,
+    /// Time allowed for agents to reconnect: 1 to 3600 seconds. Default: 120.
+    pub timeout_seconds: Option<u64>,
+}
+
+/// A restart of one or more agents.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AgentRestart {
+    /// Restart ID.
+    pub id: String,
+    /// Whether every agent has an outcome.
+    pub done: bool,
+    /// The selected agents.
+    pub agents: Vec<RestartedAgent>,
+}
+
+/// One agent of a restart.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestartedAgent {
+    /// The agent.
+    pub instance_uid: String,
+    /// `service.name`.
+    #[schema(required)]
+    pub name: Option<String>,
+    /// `host.name`.
+    #[schema(required)]
+    pub host: Option<String>,
+    /// `requested`, then `restarted`, `reconnected`, `unhealthy` or `timed out`. An agent that was not sent the command
+    /// is `offline`, `unsupported` or `unapproved`.
+    #[schema(value_type = states::RestartState)]
+    pub state: String,
+}
+
+/// Body of `POST /agents/{uid}/custom-messages`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewCustomMessage {
+    /// A custom capability that the agent announced.
+    pub capability: String,
+    /// The message type, at most 256 bytes.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The payload, base64; at most 256 KiB decoded.
+    #[serde(default)]
+    pub content: String,
+}
+
+/// A custom message to or from an agent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CustomMessage {
+    /// Increases with every message.
+    pub sequence: u64,
+    /// When it was queued or received, RFC 3339.
+    pub at: String,
+    /// `to_agent` or `from_agent`.
+    #[schema(value_type = states::CustomMessageDirection)]
+    pub direction: String,
+    /// The custom capability.
+    pub capability: String,
+    /// The message type.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The payload, base64. `null`: it was larger than 256 KiB and was not kept.
+    #[schema(required)]
+    pub content: Option<String>,
+    /// The payload's size in bytes.
+    pub size: u64,
+}
+
+/// Response of `GET /agents/{uid}/custom-messages`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CustomMessageList {
+    /// Oldest first.
+    pub items: Vec<CustomMessage>,
+}
+
+/// Body of `POST /agents/validate-config`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ValidationRequest {
+    /// Selects the candidate agents, one of which validates; empty matches every agent.
+    pub selector: String,
+    /// The whole remote configuration.
+    pub files: Vec<crate::configs::NewFile>,
+}
+
+/// Response of `POST /agents/validate-config`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Validation {
+    /// The agent that validated.
+    pub instance_uid: String,
+    /// Its `host.name`.
+    #[schema(required)]
+    pub host: Option<String>,
+    /// Whether it accepts the configuration.
+    pub valid: bool,
+    /// The validation error, with secrets masked.
+    #[schema(required)]
+    pub error: Option<String>,
+}

@@ -1,0 +1,58 @@
+//! The destructive effects of a configuration change, shown first in every preview.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The destructive effects of assigning, pinning, rolling back or clearing a configuration.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub struct Impact {
+    /// Kubernetes resources that an OpAMP Bridge would delete. `detail` is `NAMESPACE/NAME`. Never truncated.
+    #[schema(required)]
+    pub deleted_resources: ImpactList,
+    /// Collectors that would stop collecting. `detail` is the reason.
+    #[schema(required)]
+    pub stopped_collectors: ImpactList,
+    /// Agents that would be offered nothing, because the configuration is not for their kind or they lack one of its
+    /// values. `detail` is the reason.
+    #[schema(required)]
+    pub withheld: ImpactList,
+    /// Settings that the configuration and another layer, or the base, set differently.
+    #[schema(required)]
+    pub conflicts: Vec<LayerConflict>,
+}
+
+/// A setting or file that one part of a configuration overrides in another.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LayerConflict {
+    /// The setting's path, and the overriding and overridden configurations.
+    pub detail: String,
+    /// Number of agents that receive both.
+    pub agents: u64,
+}
+
+/// The effects of one kind.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImpactList {
+    /// Total number of effects.
+    pub total: u64,
+    /// The first effects, with connected agents first.
+    pub items: Vec<ImpactItem>,
+}
+
+/// One effect on one agent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImpactItem {
+    /// The agent.
+    pub instance_uid: String,
+    /// `service.name`.
+    #[schema(required)]
+    pub name: Option<String>,
+    /// `host.name`.
+    #[schema(required)]
+    pub host: Option<String>,
+    /// Whether it is connected.
+    pub connected: bool,
+    /// The resource or the reason.
+    pub detail: String,
+}

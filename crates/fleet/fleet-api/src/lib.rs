@@ -1,0 +1,23 @@
+//! JSON types and client calls for the fleet routes.
+
+pub mod agents;
+pub mod assignments;
+pub mod client;
+pub mod commands;
+pub mod components;
+pub mod config_secrets;
+pub mod configs;
+pub mod connections;
+pub mod history;
+pub mod impact;
+pub mod labels;
+pub mod layers;
+pub mod overview;
+pub mod packages;
+mod states;
+pub mod telemetry;
+pub mod tokens;
+pub mod trust;
+pub mod views;
+
+pub use client::Client;

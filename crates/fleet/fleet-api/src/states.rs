@@ -1,0 +1,35 @@
+//! The fleet enums of the OpenAPI document.
+
+use api_base::publish;
+
+publish! {
+    Area = fleet_model::states::Area::ALL,
+    AssignmentKind = fleet_model::states::AssignmentKind::ALL,
+    AssignmentState = fleet_model::AssignmentState::ALL,
+    AttributeType = model::states::AttributeType::ALL,
+    ChangeKind = fleet_model::states::ChangeKind::ALL,
+    ConfigState = fleet_model::ConfigState::ALL,
+    ConnectionKind = [fleet_model::states::AssignmentKind::Opamp, fleet_model::states::AssignmentKind::Telemetry, fleet_model::states::AssignmentKind::Other],
+    ConnectionState = fleet_model::ConnectionState::ALL,
+    CredentialKind = fleet_model::trust::Kind::ALL,
+    CustomMessageDirection = fleet_model::states::CustomMessageDirection::ALL,
+    DiffLineKind = fleet_model::states::DiffLineKind::ALL,
+    Encoding = fleet_model::states::Encoding::ALL,
+    IssuedCredential = fleet_model::trust::Kind::ALL.map(fleet_model::trust::Kind::as_str).into_iter().chain([fleet_model::trust::Kind::NONE]),
+    MessageDirection = fleet_model::states::MessageDirection::ALL,
+    OnFailure = fleet_model::assignment::strategy::OnFailure::ALL,
+    PackageType = fleet_model::states::PackageType::ALL,
+    PauseKind = fleet_model::assignment::rollout::FaultKind::ALL,
+    PreviewEffect = fleet_model::states::PreviewEffect::ALL,
+    RemoteConfigState = fleet_model::RemoteConfigStatus::ALL,
+    RestartState = fleet_model::states::RestartState::ALL,
+    RotationState = fleet_model::states::RotationState::ALL,
+    SaveOutcome = fleet_model::states::SaveOutcome::ALL,
+    StageApproval = model::stages::Approval::ALL,
+    StagePhase = fleet_model::states::StagePhase::ALL,
+    Transport = fleet_model::Transport::ALL,
+    TrustAction = fleet_model::trust::Action::ALL,
+    TrustOrigin = fleet_model::trust::Origin::ALL,
+    TrustState = fleet_model::trust::Approval::ALL,
+    VariableSource = fleet_model::states::VariableSource::ALL,
+}

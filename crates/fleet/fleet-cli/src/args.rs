@@ -1,0 +1,10 @@
+//! Arguments of the fleet commands.
+
+pub mod agent_commands;
+pub mod agents;
+pub mod assignments;
+pub mod certificates;
+pub mod configs;
+pub mod connections;
+pub mod labels;
+pub mod packages;

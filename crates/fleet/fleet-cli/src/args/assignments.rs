@@ -1,0 +1,319 @@
+//! The command line of `muster assignments`.
+
+mod strategy;
+
+use clap::{Args, Subcommand};
+use cli_base::args::{Connection, Consent, Output};
+pub(crate) use strategy::StrategyArgs;
+
+use super::labels::SelectorArgs;
+use crate::complete::{Noun, names};
+
+/// `muster assignments`.
+#[derive(Debug, Args)]
+pub struct AssignmentsArgs {
+    #[command(subcommand)]
+    pub(crate) verb: AssignmentsVerb,
+}
+
+/// What to do with assignments.
+#[derive(Debug, Subcommand)]
+pub(crate) enum AssignmentsVerb {
+    /// List assignments, highest precedence first
+    List(AssignmentsList),
+    /// Show an assignment and its rollout progress
+    Show(AssignmentsShow),
+    /// List an assignment's agents
+    Agents(AssignmentsAgents),
+    /// Preview which agents would receive a configuration, and why others would not
+    Preview(AssignmentsPreview),
+    /// Assign a configuration to matching agents and roll it out in batches
+    Create(AssignmentsCreate),
+    /// Roll out another revision; an older revision goes to all agents at once
+    SetRevision(AssignmentsSetRevision),
+    /// Roll an assignment back to an earlier revision, on all agents at once
+    Rollback(AssignmentsRollback),
+    /// Offer the current revision again to agents that failed to apply it and rolled themselves back
+    Retry(RolloutArgs),
+    /// Change an assignment's selector, priority, batch size or strategy without starting a rollout
+    Set(AssignmentsSet),
+    /// Pause a rollout until it is resumed
+    Pause(AssignmentsPause),
+    /// Resume a paused rollout, ignoring earlier failures
+    Resume(AssignmentsResume),
+    /// Approve the next stage of a rollout that awaits approval
+    Approve(AssignmentsResume),
+    /// Abort a rollout; updated agents keep the new revision and no others receive it
+    Abort(AssignmentsAbort),
+    /// Remove an assignment; its agents keep running their configuration unless --clear stops them
+    Rm(AssignmentsRm),
+}
+
+/// `muster assignments list`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsList {
+    /// Filter by configuration
+    #[arg(long, value_name = "NAME", add = names(Noun::Config))]
+    pub(crate) config: Option<String>,
+    /// Filter by state: rolling, paused, done, aborted, clearing, rolling back or rolled back
+    #[arg(long, value_name = "STATE")]
+    pub(crate) state: Option<String>,
+    /// Watch for changes
+    #[arg(long, short)]
+    pub(crate) watch: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments show`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsShow {
+    /// Assignment ID, or the name of a configuration with exactly one assignment
+    #[arg(add = names(Noun::Assignment))]
+    pub(crate) id: String,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments agents`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsAgents {
+    /// Assignment ID, or the name of a configuration with exactly one assignment
+    #[arg(add = names(Noun::Assignment))]
+    pub(crate) id: String,
+    /// Filter by state: waiting, in sync, offered, applying, failed, drifted or not configurable
+    #[arg(long, value_name = "STATE")]
+    pub(crate) state: Option<String>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// Who is to get what.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Target {
+    /// Configuration name, package/NAME or connection/NAME
+    #[arg(add = names(Noun::Config))]
+    pub(crate) config: String,
+    /// Revision number [default: latest]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) revision: Option<u32>,
+    /// Add the configuration to whatever else the agents get; the layer with the highest priority wins conflicts
+    #[arg(long)]
+    pub(crate) layer: bool,
+    #[command(flatten)]
+    pub(crate) reach: SelectorArgs,
+    /// Priority; the highest wins when several assignments match an agent
+    #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
+    pub(crate) priority: Option<i32>,
+    /// Batch size, as a percentage of matching agents
+    #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) batch_percent: Option<u32>,
+    #[command(flatten)]
+    pub(crate) strategy: StrategyArgs,
+}
+
+/// The options of `muster packages rollout` and `muster connections rollout`.
+#[derive(Debug, Clone, Args)]
+pub struct RolloutOptions {
+    #[command(flatten)]
+    pub(crate) reach: SelectorArgs,
+    /// Priority; the highest wins when several assignments match an agent
+    #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
+    pub(crate) priority: Option<i32>,
+    /// Batch size, as a percentage of matching agents [default: the assignment's, or 10]
+    #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) batch_percent: Option<u32>,
+    #[command(flatten)]
+    pub(crate) strategy: StrategyArgs,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) waiting: RolloutWaitArgs,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments preview`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsPreview {
+    #[command(flatten)]
+    pub(crate) target: Target,
+    /// Maximum number of agents to list
+    #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(0..=500))]
+    pub(crate) limit: u32,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// Whether to wait for the agents.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RolloutWaitArgs {
+    /// Wait for the rollout to finish; exit code 5 if it stops, 6 on timeout
+    #[arg(long)]
+    pub(crate) wait: bool,
+    /// Maximum time to wait (90s, 15m, 12h)
+    #[arg(long, value_name = "DURATION", default_value = "15m", requires = "wait")]
+    pub(crate) timeout: String,
+}
+
+/// `muster assignments create`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsCreate {
+    #[command(flatten)]
+    pub(crate) target: Target,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) waiting: RolloutWaitArgs,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments set-revision`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsSetRevision {
+    #[command(flatten)]
+    pub(crate) rollout: RolloutArgs,
+    /// Revision number
+    pub(crate) revision: u32,
+}
+
+/// `muster assignments rollback`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsRollback {
+    #[command(flatten)]
+    pub(crate) rollout: RolloutArgs,
+    /// Target revision [default: the last fully rolled out revision, or else the previous one]
+    pub(crate) revision: Option<u32>,
+}
+
+/// What the commands that start a rollout of an existing assignment share.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RolloutArgs {
+    /// Assignment ID, or the name of a configuration with exactly one assignment
+    #[arg(add = names(Noun::Assignment))]
+    pub(crate) id: String,
+    /// Batch size, as a percentage of matching agents [default: the assignment's, or 100 for an older revision]
+    #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) batch_percent: Option<u32>,
+    #[command(flatten)]
+    pub(crate) strategy: StrategyArgs,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) waiting: RolloutWaitArgs,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments set`.
+#[derive(Debug, Clone, Args)]
+#[command(group(clap::ArgGroup::new("change").multiple(true).required(true)
+    .args(["selector", "all", "priority", "batch_percent", "soak", "later_soak", "stages", "canary", "approval",
+        "failure_budget", "on_failure", "telemetry_gate"])))]
+pub(crate) struct AssignmentsSet {
+    /// Assignment ID, or the name of a configuration with exactly one assignment
+    #[arg(add = names(Noun::Assignment))]
+    pub(crate) id: String,
+    /// New attribute and label selector
+    #[arg(long, short = 'l', value_name = "SELECTOR")]
+    pub(crate) selector: Option<String>,
+    /// Select all agents
+    #[arg(long, conflicts_with = "selector")]
+    pub(crate) all: bool,
+    /// Priority; the highest wins when several assignments match an agent
+    #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
+    pub(crate) priority: Option<i32>,
+    /// Batch size, as a percentage of matching agents
+    #[arg(long, visible_alias = "batch", value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub(crate) batch_percent: Option<u32>,
+    #[command(flatten)]
+    pub(crate) strategy: StrategyArgs,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments pause`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsPause {
+    /// Assignment ID, or the name of a configuration with exactly one assignment
+    #[arg(add = names(Noun::Assignment))]
+    pub(crate) id: String,
+    /// Reason to record
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: Option<String>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments resume` and `approve`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsResume {
+    /// Assignment ID, or the name of a configuration with exactly one assignment
+    #[arg(add = names(Noun::Assignment))]
+    pub(crate) id: String,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) waiting: RolloutWaitArgs,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments abort`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsAbort {
+    /// Assignment ID, or the name of a configuration with exactly one assignment
+    #[arg(add = names(Noun::Assignment))]
+    pub(crate) id: String,
+    /// Reason to record
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: Option<String>,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster assignments rm`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct AssignmentsRm {
+    /// Assignment ID, or the name of a configuration with exactly one assignment
+    #[arg(add = names(Noun::Assignment))]
+    pub(crate) id: String,
+    /// Send the agents an empty configuration. This stops supervised Collectors, except those with local pipelines
+    /// under Muster's supervisor. An OpAMP Bridge deletes the configuration's resources.
+    /// For a package, uninstall it; for own telemetry, stop it
+    #[arg(long)]
+    pub(crate) clear: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) waiting: RolloutWaitArgs,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}

@@ -1,0 +1,314 @@
+//! `muster assignments`: the read-only commands. Changes are in `super::assign`, and rollout control is in
+//! `super::steer`.
+
+use api_base::Answer;
+use cli_base::args::Global;
+use cli_base::failure::{Failure, Kind};
+use cli_base::output;
+use cli_base::output::{pluralize, sanitize};
+use cli_base::runtime::runtime;
+use fleet_api::Client;
+use fleet_api::assignments::{
+    AssignedAgent, AssignedPage, AssignedQuery, Assignment, AssignmentPage, AssignmentQuery, Preview,
+    PreviewRequest, Progress,
+};
+use fleet_model::assignment::slot::LAYER_PREFIX;
+
+use super::assign::TargetRevision;
+use super::configs::ensure_config_exists;
+use super::selection::selector_text;
+use super::{assign, impact, rollout, rollout_control as steer, selection as reach};
+use crate::args::assignments::{
+    AssignmentsAgents, AssignmentsArgs, AssignmentsList, AssignmentsPreview, AssignmentsShow,
+    AssignmentsVerb, Target,
+};
+use crate::client;
+
+/// Maximum page size of the API.
+const MAX_PAGE_SIZE: u32 = 500;
+
+pub fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), Failure> {
+    let runtime = runtime()?;
+    match args.verb {
+        AssignmentsVerb::List(args) => runtime.block_on(list(args, global)),
+        AssignmentsVerb::Show(args) => runtime.block_on(show(args, global)),
+        AssignmentsVerb::Agents(args) => runtime.block_on(agents(args, global)),
+        AssignmentsVerb::Preview(args) => runtime.block_on(preview(args, global)),
+        AssignmentsVerb::Create(args) => runtime.block_on(assign::create(args, global)),
+        AssignmentsVerb::SetRevision(args) => runtime.block_on(assign::set_revision(
+            args.rollout,
+            TargetRevision::Number(args.revision),
+            global,
+        )),
+        AssignmentsVerb::Rollback(args) => {
+            let goal = args.revision.map_or(TargetRevision::Previous, TargetRevision::Number);
+            runtime.block_on(assign::set_revision(args.rollout, goal, global))
+        }
+        AssignmentsVerb::Retry(args) => {
+            runtime.block_on(assign::set_revision(args, TargetRevision::Current, global))
+        }
+        AssignmentsVerb::Set(args) => runtime.block_on(assign::set(args, global)),
+        AssignmentsVerb::Pause(args) => runtime.block_on(steer::pause(args, global)),
+        AssignmentsVerb::Resume(args) => runtime.block_on(steer::resume(args, global)),
+        AssignmentsVerb::Approve(args) => runtime.block_on(steer::approve(args, global)),
+        AssignmentsVerb::Abort(args) => runtime.block_on(steer::abort(args, global)),
+        AssignmentsVerb::Rm(args) => runtime.block_on(steer::rm(args, global)),
+    }
+}
+
+async fn list(args: AssignmentsList, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    if !args.watch {
+        return print(&args, &fetch(&client, &args).await?);
+    }
+    loop {
+        // Subscribe before fetching, so that no change is missed in between.
+        let mut events = client.events().await?;
+        print(&args, &fetch(&client, &args).await?)?;
+        while events.changed().await {
+            output::line("")?;
+            print(&args, &fetch(&client, &args).await?)?;
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+}
+
+/// Finds an assignment by ID, or by configuration name if exactly one assignment uses it.
+pub(super) async fn find(client: &Client, text: &str) -> Result<Answer<Assignment>, Failure> {
+    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Ok(client.assignment(text).await?);
+    }
+    let query = AssignmentQuery { config: Some(text.to_owned()), ..AssignmentQuery::default() };
+    let found = client.assignments(&query).await?.items;
+    match found.as_slice() {
+        [one] => Ok(client.assignment(&one.id).await?),
+        [] => {
+            let text = format!("assignment {text:?} not found by ID or configuration name");
+            Err(Failure::new(Kind::NotFound, text).hint("See `muster assignments list`."))
+        }
+        several => {
+            let ids: Vec<_> = several.iter().map(|one| one.id.as_str()).collect();
+            let text = format!("several assignments use {}: {}", sanitize(text), ids.join(", "));
+            Err(Failure::usage(text).hint("Specify the assignment ID."))
+        }
+    }
+}
+
+async fn fetch(client: &Client, args: &AssignmentsList) -> Result<AssignmentPage, Failure> {
+    let (config, state) = (args.config.clone(), args.state.clone());
+    let mut query = AssignmentQuery { config, state, limit: Some(MAX_PAGE_SIZE), cursor: None };
+    let mut all = client.assignments(&query).await?;
+    while all.next_cursor.is_some() {
+        query.cursor = all.next_cursor.take();
+        let page = client.assignments(&query).await?;
+        all.items.extend(page.items);
+        all.next_cursor = page.next_cursor;
+    }
+    if let (true, Some(config)) = (all.items.is_empty(), &args.config) {
+        ensure_config_exists(client, config).await?;
+    }
+    Ok(all)
+}
+
+fn print(args: &AssignmentsList, page: &AssignmentPage) -> Result<(), Failure> {
+    let table = || {
+        if page.items.is_empty() {
+            return match (&args.config, &args.state) {
+                (None, None) => {
+                    "No assignments yet. Create one: muster assignments create CONFIG -l SELECTOR"
+                }
+                _ => "No assignments match.",
+            }
+            .to_owned();
+        }
+        let head =
+            ["id", "config", "revision", "state", "applied", "failed", "offline", "priority", "selector"];
+        output::table(&head, page.items.iter().map(row))
+    };
+    let names = || page.items.iter().map(|one| one.id.clone()).collect();
+    output::value(args.output.format, page, table, names)
+}
+
+fn config_text(one: &Assignment) -> String {
+    sanitize(&one.config) + if one.layer { " (layer)" } else { "" }
+}
+
+fn row(one: &Assignment) -> Vec<String> {
+    let Progress { eligible, applied, failed, offline, .. } = one.progress;
+    vec![
+        one.id.clone(),
+        config_text(one),
+        one.revision.to_string(),
+        one.stage
+            .phase
+            .clone()
+            .filter(|phase| phase == "awaiting approval")
+            .unwrap_or_else(|| one.state.clone()),
+        format!("{applied}/{eligible}{}", rollout::note(one.unhealthy, "unhealthy")),
+        failed.to_string(),
+        offline.to_string(),
+        one.priority.to_string(),
+        selector_text(&one.selector),
+    ]
+}
+
+async fn show(args: AssignmentsShow, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let one = client.assignment_status(&find(&client, &args.id).await?.value.id).await?;
+    output::value(args.output.format, &one, || detail_text(&one), || vec![one.id.clone()])
+}
+
+fn detail_text(one: &Assignment) -> String {
+    let settled = one.settled_revision.map_or_else(|| "-".to_owned(), |number| number.to_string());
+    let batches = match one.rollout_batch_percent.filter(|percent| *percent != one.batch_percent) {
+        _ if one.rollout_strategy.stages.as_ref().is_some_and(|stages| !stages.is_empty()) => {
+            "growing stages".to_owned()
+        }
+        Some(percent) => format!("{percent} % each in this rollout (default: {} %)", one.batch_percent),
+        None => format!("{} % each", one.batch_percent),
+    };
+    let mut lines = vec![
+        ("id", one.id.clone()),
+        ("config", config_text(one)),
+        ("selector", selector_text(&one.selector)),
+        ("priority", one.priority.to_string()),
+        ("state", one.state.clone()),
+        ("revision", format!("{} (settled: {settled})", one.revision)),
+        ("batches", batches),
+        ("strategy", rollout::stages::strategy(&one.rollout_strategy)),
+        ("progress", rollout::progress(one)),
+        ("created", format!("{} by {}", one.created_at, sanitize(&one.created_by))),
+        ("updated", one.updated_at.clone()),
+    ];
+    if let Some(pause) = &one.pause {
+        lines.insert(
+            5,
+            (if one.state.ends_with(" back") { "reason" } else { "paused" }, rollout::pause_text(pause)),
+        );
+    }
+    if let Some(stage) = rollout::stages::stage(one) {
+        lines.insert(5, ("stage", stage));
+    }
+    lines.iter().map(|(name, value)| format!("{name:<10} {value}")).collect::<Vec<_>>().join("\n")
+}
+
+async fn agents(args: AssignmentsAgents, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let id = find(&client, &args.id).await?.value.id;
+    let mut query = AssignedQuery { state: args.state.clone(), limit: Some(MAX_PAGE_SIZE), cursor: None };
+    let mut all: AssignedPage = client.assigned_agents(&id, &query).await?;
+    while all.next_cursor.is_some() {
+        query.cursor = all.next_cursor.take();
+        let page = client.assigned_agents(&id, &query).await?;
+        all.items.extend(page.items);
+        all.next_cursor = page.next_cursor;
+    }
+    let table = || {
+        if all.items.is_empty() {
+            return "No agents match.".to_owned();
+        }
+        let head = ["name", "host", "connection", "state", "revision", "error", "instance_uid"];
+        output::table(&head, all.items.iter().map(agent_row))
+    };
+    let names = || all.items.iter().map(|agent| agent.instance_uid.clone()).collect();
+    output::value(args.output.format, &all, table, names)
+}
+
+fn agent_row(agent: &AssignedAgent) -> Vec<String> {
+    let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), sanitize);
+    vec![
+        text(&agent.name),
+        text(&agent.host),
+        agent.connection.clone(),
+        agent.state.clone(),
+        agent.revision.map_or_else(|| "-".to_owned(), |number| number.to_string()),
+        text(&agent.error),
+        agent.instance_uid.clone(),
+    ]
+}
+
+pub(super) fn request(target: &Target, limit: u32) -> Result<PreviewRequest, Failure> {
+    Ok(PreviewRequest {
+        config: match target.layer && !target.config.starts_with(LAYER_PREFIX) {
+            true => format!("{LAYER_PREFIX}{}", target.config),
+            false => target.config.clone(),
+        },
+        revision: target.revision,
+        selector: reach::selector(&target.reach)?,
+        priority: target.priority,
+        batch_percent: target.batch_percent,
+        assignment: None,
+        limit: Some(limit),
+        strategy: target.strategy.request(),
+    })
+}
+
+async fn preview(args: AssignmentsPreview, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let preview = &client.preview(&request(&args.target, args.limit)?).await?;
+    super::components::warn(&preview.missing_components);
+    if let Some(text) = reach::no_agents_warning(preview) {
+        output::warning(&text);
+    }
+    let names = || preview.agents.iter().map(|agent| agent.instance_uid.clone()).collect();
+    output::value(args.output.format, preview, || impact::text(&preview.impact) + &plan(preview), names)
+}
+
+/// Summarises a preview in one sentence, followed by a table of the listed agents.
+pub(super) fn plan(preview: &Preview) -> String {
+    if preview.matched == 0 {
+        return "No agents currently match.".to_owned();
+    }
+    let Preview {
+        matched,
+        gets,
+        changes,
+        offline,
+        incapable,
+        outranked,
+        overridden,
+        batches,
+        agents,
+        total,
+        ..
+    } = preview;
+    let offline_text = ("is offline and gets it on reconnect", "are offline and get it on reconnect");
+    let mut text = format!(
+        "{}: {}, {}, in {}. {}, {incapable} cannot be configured, {}, {}.",
+        pluralize(*matched, "agent matches", "agents match"),
+        pluralize(*gets, "gets it", "get it"),
+        pluralize(*changes, "of them changes", "of them change"),
+        pluralize(*batches, "batch", "batches"),
+        pluralize(*offline, offline_text.0, offline_text.1),
+        pluralize(*outranked, "has a higher-priority assignment", "have a higher-priority assignment"),
+        pluralize(*overridden, "is pinned", "are pinned"),
+    );
+    text.push_str(&rollout::stages::plan(&preview.stages, &preview.strategy));
+    if agents.is_empty() {
+        return text;
+    }
+    let rows = agents.iter().map(|agent| {
+        let text = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), sanitize);
+        let now = agent
+            .now
+            .as_ref()
+            .map_or_else(|| "-".to_owned(), |now| format!("{} {}", sanitize(&now.config), now.revision));
+        let (name, host, reason) = (text(&agent.name), text(&agent.host), text(&agent.reason));
+        vec![
+            name,
+            host,
+            agent.connection.clone(),
+            agent.outcome.clone(),
+            now,
+            reason,
+            agent.instance_uid.clone(),
+        ]
+    });
+    let head = ["name", "host", "connection", "outcome", "now", "reason", "instance_uid"];
+    text.push_str(&format!("\n\n{}", output::table(&head, rows)));
+    let rest = total.saturating_sub(agents.len() as u64);
+    if rest > 0 {
+        text.push_str(&format!("\n… and {rest} more"));
+    }
+    text
+}

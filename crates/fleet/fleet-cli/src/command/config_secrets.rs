@@ -1,0 +1,85 @@
+//! `muster configs secrets`: list, set and remove the secrets that configurations reference.
+
+use api_base::secrets::SetSecret;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use cli_base::args::{Consent, Format, Global};
+use cli_base::consent::confirm_changes;
+use cli_base::failure::{Failure, Kind};
+use cli_base::input::read_secret;
+use cli_base::output;
+use cli_base::output::sanitize;
+use fleet_api::Client;
+use fleet_api::config_secrets::ConfigSecret;
+
+use crate::args::configs::ConfigSecretsVerb;
+use crate::client;
+
+pub(super) async fn run(verb: ConfigSecretsVerb, global: &Global) -> Result<(), Failure> {
+    match verb {
+        ConfigSecretsVerb::List { output, connection } => {
+            list(&client(&connection, global)?, output.format).await
+        }
+        ConfigSecretsVerb::Set { name, from_file, output, connection } => {
+            let client = client(&connection, global)?;
+            set(&client, &name, &read_secret(&name, from_file.as_deref())?, output.format).await
+        }
+        ConfigSecretsVerb::Rm { name, consent, connection } => {
+            rm(&client(&connection, global)?, &name, consent).await
+        }
+    }
+}
+
+async fn list(client: &Client, format: Format) -> Result<(), Failure> {
+    let list = client.config_secrets().await?;
+    let row = |it: &ConfigSecret| {
+        let users = if it.used_by.is_empty() { "-".to_owned() } else { users(it) };
+        vec![
+            sanitize(&it.name),
+            it.version.to_string(),
+            users,
+            it.created_at.clone(),
+            sanitize(&it.created_by),
+        ]
+    };
+    let table = || match list.items.is_empty() {
+        true => "No secrets yet. Create one: muster configs secrets set NAME".to_owned(),
+        false => output::table(&["name", "version", "used by", "set", "by"], list.items.iter().map(row)),
+    };
+    output::value(format, &list, table, || list.items.iter().map(|it| it.name.clone()).collect())
+}
+
+async fn set(client: &Client, name: &str, value: &[u8], format: Format) -> Result<(), Failure> {
+    let value = cli_base::input::secret_text(value, "the secret")?;
+    let value = value.as_bytes();
+    // `echo` and editors end a one-line value with a newline that would break an HTTP header.
+    let line = value.strip_suffix(b"\r\n").or_else(|| value.strip_suffix(b"\n"));
+    let value = line.filter(|line| !line.contains(&b'\n')).unwrap_or(value);
+    let secret = client.set_config_secret(name, &SetSecret { content: STANDARD.encode(value) }).await?;
+    let next = match secret.used_by.is_empty() {
+        true => format!("reference it as ${{secret:{name}}}"),
+        false => format!("used by {}", users(&secret)),
+    };
+    let table = || format!("config-secret/{name} is at version {}; {next}", secret.version);
+    output::value(format, &secret, table, || vec![name.to_owned()])
+}
+
+async fn rm(client: &Client, name: &str, consent: Consent) -> Result<(), Failure> {
+    let Some(secret) = client.config_secrets().await?.items.into_iter().find(|it| it.name == name) else {
+        let text = format!("secret {name:?} not found; see `muster configs secrets list`");
+        return Err(Failure::new(Kind::NotFound, text));
+    };
+    if !secret.used_by.is_empty() {
+        return Err(Failure::new(Kind::Conflict, format!("secret {name:?} is used by {}", users(&secret)))
+            .hint("Save and roll out a revision without it first."));
+    }
+    if confirm_changes(consent, &format!("Remove secret {name}; no configuration uses it."))? {
+        client.remove_config_secret(name).await?;
+        output::line(&format!("config-secret/{name} removed"))?;
+    }
+    Ok(())
+}
+
+fn users(secret: &ConfigSecret) -> String {
+    sanitize(&secret.used_by.join(", "))
+}

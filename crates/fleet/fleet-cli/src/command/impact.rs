@@ -1,0 +1,64 @@
+//! The first part of a plan that changes agents' configurations: what it deletes, stops or withholds.
+
+use api_base::ClientError;
+use cli_base::args::Consent;
+use cli_base::failure::Failure;
+use cli_base::output;
+use cli_base::output::{pluralize, sanitize};
+use fleet_api::impact::{Impact, ImpactItem};
+
+/// Formats an impact, followed by a blank line. Empty if there is no impact.
+pub(super) fn text(impact: &Impact) -> String {
+    let mut text = String::new();
+    for (list, verb, one, many) in [
+        (&impact.deleted_resources, "Deletes", "Kubernetes resource", "Kubernetes resources"),
+        (&impact.stopped_collectors, "Stops", "Collector", "Collectors"),
+        (&impact.withheld, "Offers nothing to", "agent", "agents"),
+    ] {
+        if list.total == 0 {
+            continue;
+        }
+        text += &format!("{verb} {}:\n", pluralize(list.total, one, many));
+        list.items.iter().for_each(|item| text += &line(item));
+        match list.total.saturating_sub(list.items.len() as u64) {
+            0 => text.push('\n'),
+            rest => text += &format!("  and {rest} more\n\n"),
+        }
+    }
+    if !impact.conflicts.is_empty() {
+        text += &format!("{} between layers:\n", pluralize(impact.conflicts.len(), "conflict", "conflicts"));
+        for conflict in &impact.conflicts {
+            text += &format!(
+                "  {} on {}\n",
+                sanitize(&conflict.detail),
+                pluralize(conflict.agents, "agent", "agents")
+            );
+        }
+        text.push('\n');
+    }
+    text
+}
+
+fn line(item: &ImpactItem) -> String {
+    let agent =
+        item.host.as_ref().or(item.name.as_ref()).map_or_else(|| "-".to_owned(), |name| sanitize(name));
+    let offline = if item.connected { "" } else { ", disconnected" };
+    format!("  {agent} ({}{offline}): {}\n", item.instance_uid, sanitize(&item.detail))
+}
+
+/// Prepends the impact to a plan. `--yes` shows no plan, so the impact is then printed to standard error.
+pub(super) fn with_impact(impact: &Impact, consent: Consent, plan: &str) -> String {
+    let text = text(impact);
+    if consent.yes && !consent.dry_run {
+        text.lines().for_each(output::note);
+    }
+    text + plan
+}
+
+/// Returns an empty impact if an older server lacks the route.
+pub(super) fn or_empty(result: Result<Impact, ClientError>) -> Result<Impact, Failure> {
+    match result {
+        Err(error) if error.status() == Some(404) => Ok(Impact::default()),
+        other => Ok(other?),
+    }
+}

@@ -1,0 +1,60 @@
+//! What `muster packages` and `muster connections` share: starting and showing the rollouts of a resource.
+
+use cli_base::args::Global;
+use cli_base::failure::Failure;
+use fleet_api::Client;
+use fleet_api::assignments::{Assignment, AssignmentQuery};
+
+use super::assign::{self, TargetRevision};
+use super::{rollout, selection as reach};
+use crate::args::assignments::{AssignmentsCreate, RolloutArgs, RolloutOptions, Target};
+use crate::client;
+
+async fn assignments(client: &Client, resource: &str) -> Result<Vec<Assignment>, Failure> {
+    let query = AssignmentQuery { config: Some(resource.to_owned()), limit: Some(500), ..Default::default() };
+    Ok(client.assignments(&query).await?.items)
+}
+
+/// Moves the resource's assignment with this selector to `revision`, or creates that assignment.
+pub(super) async fn roll_out(
+    resource: String,
+    revision: u32,
+    options: RolloutOptions,
+    global: &Global,
+) -> Result<(), Failure> {
+    let RolloutOptions { reach, priority, batch_percent, strategy, consent, waiting, output, connection } =
+        options;
+    let selector = reach::selector(&reach)?;
+    let existing = assignments(&client(&connection, global)?, &resource).await?.into_iter().find(|one| {
+        assign::is_same_selector(&selector, &one.selector)
+            && priority.is_none_or(|priority| priority == one.priority)
+    });
+    let Some(one) = existing else {
+        let target = Target {
+            config: resource,
+            revision: Some(revision),
+            layer: false,
+            reach,
+            priority,
+            batch_percent,
+            strategy,
+        };
+        return assign::create(AssignmentsCreate { target, consent, waiting, output, connection }, global)
+            .await;
+    };
+    let args =
+        RolloutArgs { id: one.id.clone(), batch_percent, strategy, consent, waiting, output, connection };
+    assign::set_revision(args, TargetRevision::Number(revision), global).await
+}
+
+/// The progress of each of the resource's assignments.
+pub(super) async fn status(client: &Client, resource: &str) -> Result<String, Failure> {
+    let line = |one: &Assignment| {
+        let pause =
+            one.pause.as_ref().map(|pause| format!("\n  {}", rollout::pause_text(pause))).unwrap_or_default();
+        let selector = reach::selector_text(&one.selector);
+        format!("assignment/{} for {selector} is {}: {}{pause}", one.id, one.state, rollout::progress(one))
+    };
+    let lines: Vec<_> = assignments(client, resource).await?.iter().map(line).collect();
+    Ok(if lines.is_empty() { "Not assigned to any agents.".to_owned() } else { lines.join("\n") })
+}

@@ -1,0 +1,179 @@
+//! Waiting for a rollout: progress text and the exit code for its outcome.
+
+pub(super) mod stages;
+
+use std::time::Duration;
+
+use cli_base::args::Format;
+use cli_base::failure::{Failure, Kind};
+use cli_base::input::duration;
+use cli_base::output;
+use cli_base::output::sanitize;
+use cli_base::progress::ProgressDisplay;
+use fleet_api::Client;
+use fleet_api::assignments::{Assignment, Pause, Progress};
+use tokio::time::Instant;
+
+use crate::args::assignments::RolloutWaitArgs;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long to wait; `None` means no waiting.
+pub(super) fn limit(wait_args: &RolloutWaitArgs) -> Result<Option<Duration>, Failure> {
+    if !wait_args.wait {
+        return Ok(None);
+    }
+    duration("timeout", &wait_args.timeout).map(Some)
+}
+
+/// A rollout's progress, in one line.
+pub(super) fn progress(one: &Assignment) -> String {
+    let Progress {
+        eligible,
+        released,
+        applied,
+        applying,
+        failed,
+        waiting,
+        offline,
+        incapable,
+        outranked,
+        ..
+    } = one.progress;
+    format!(
+        "{applied} of {eligible} agents applied {}{}, {released} released, {applying} applying, {failed} failed, \
+         {waiting} waiting, {offline} offline{}{}",
+        one.version
+            .as_ref()
+            .map_or_else(|| format!("revision {}", one.revision), |version| format!("version {version}")),
+        note(one.unhealthy, "unhealthy"),
+        note(incapable, "not configurable"),
+        note(outranked, "in a higher-priority assignment"),
+    )
+}
+
+/// A count in parentheses; nothing for 0.
+pub(super) fn note(count: u64, label: &str) -> String {
+    if count == 0 { String::new() } else { format!(" ({count} {label})") }
+}
+
+/// Why a rollout is paused, in one line.
+pub(super) fn pause_text(pause: &Pause) -> String {
+    let agent = pause.agent.as_ref().map_or_else(String::new, |uid| {
+        let name = pause.agent_name.iter().map(|name| format!("{}, ", sanitize(name)));
+        let host = pause.host.iter().map(|host| format!(" on {}", sanitize(host)));
+        format!(" (agent {}{uid}{})", name.collect::<String>(), host.collect::<String>())
+    });
+    match pause.text.is_empty() {
+        true => format!("{}{agent}", pause.kind),
+        false => format!("{}: {}{agent}", pause.kind, sanitize(&pause.text)),
+    }
+}
+
+/// Waits for a rollout if requested, then prints its state. The exit code is 5 if it stopped early and 6 on timeout.
+pub(super) async fn finish(
+    client: &Client,
+    format: Format,
+    label: &str,
+    one: Assignment,
+    limit: Option<Duration>,
+) -> Result<(), Failure> {
+    let status = one;
+    let (one, label, result) = match limit {
+        Some(limit) => {
+            let (one, result) = wait_for_rollout(client, status, Instant::now() + limit).await?;
+            let label = format!("is {}", one.state);
+            (one, label, result)
+        }
+        None => (status, label.to_owned(), Ok(())),
+    };
+    let covered = one.gates.as_ref().filter(|_| limit.is_some());
+    covered.filter(|_| one.state == "done").into_iter().for_each(stages::warn_of_uncovered_gates);
+    let gates = stages::gates(covered, "validated it first");
+    let table = || format!("assignment/{} {label}: {}{gates}", one.id, progress(&one));
+    output::value(format, &one, table, || vec![one.id.clone()])?;
+    result
+}
+
+/// Polls until the rollout finishes or the deadline passes. Returns its last state and the command's result.
+async fn wait_for_rollout(
+    client: &Client,
+    mut one: Assignment,
+    deadline: Instant,
+) -> Result<(Assignment, Result<(), Failure>), Failure> {
+    let mut display = ProgressDisplay::new();
+    let line = |one: &Assignment| {
+        let stage = stages::stage(one).map(|stage| format!("; {stage}")).unwrap_or_default();
+        format!("assignment/{} {}: {}{stage}", one.id, one.state, progress(one))
+    };
+    display.show(&line(&one));
+    loop {
+        if let Some(result) = final_result(&one) {
+            return Ok((one, result));
+        }
+        if Instant::now() >= deadline {
+            let text = format!("the rollout has not finished: {}", progress(&one));
+            let failure = Failure::new(Kind::TimedOut, text).hint("It continues in the background.");
+            return Ok((one, Err(failure)));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        match client.assignment_status(&one.id).await {
+            Ok(status) => {
+                one = status;
+                display.show(&line(&one));
+            }
+            // The rollout resumes after a server restart, so keep polling.
+            Err(error) if error.is_outage() => display.show_outage(&error.to_string()),
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// The command's result for a finished rollout; `None` while it is running.
+fn final_result(one: &Assignment) -> Option<Result<(), Failure>> {
+    match one.state.as_str() {
+        "done" => Some(Ok(())),
+        "paused" => {
+            let reason = one.pause.as_ref().map_or_else(String::new, pause_text);
+            let failure = Failure::new(Kind::Partial, format!("the rollout is paused: {reason}"));
+            let hint = format!(
+                "muster assignments agents {} --state failed, then retry, resume, abort or rollback",
+                one.id
+            );
+            Some(Err(failure.hint(hint)))
+        }
+        "rolled back" => {
+            let reason = one.pause.as_ref().map_or_else(String::new, pause_text);
+            let failure = Failure::new(Kind::Partial, format!("the rollout was rolled back: {reason}"));
+            let stage = stages::stage(one).unwrap_or_default();
+            Some(Err(failure.hint(format!(
+                "Roll out a fixed revision, or use muster assignments retry {} ({stage}).",
+                one.id
+            ))))
+        }
+        "aborted" => Some(Err(Failure::new(Kind::Partial, "the rollout was aborted"))),
+        _ => None,
+    }
+}
+
+/// Waits until an assignment that is being cleared has been removed.
+pub(super) async fn wait_for_removal(client: &Client, id: &str, limit: Duration) -> Result<(), Failure> {
+    let (deadline, mut display) = (Instant::now() + limit, ProgressDisplay::new());
+    loop {
+        match client.assignment(id).await {
+            Err(error) if error.status() == Some(404) => return Ok(()),
+            Err(error) if error.is_outage() => display.show_outage(&error.to_string()),
+            Err(error) => return Err(error.into()),
+            Ok(response) => {
+                let remaining = response.value.progress.matched;
+                display
+                    .show(&format!("assignment/{id} {}: {remaining} agents remaining", response.value.state));
+            }
+        }
+        if Instant::now() >= deadline {
+            return Err(Failure::new(Kind::TimedOut, "not all agents have responded")
+                .hint("It continues in the background."));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,13 @@
+//! Fleet commands.
+
+pub mod args;
+pub mod command;
+mod complete;
+
+use cli_base::args::{Connection, Global};
+use cli_base::failure::Failure;
+
+/// Connects to the server that the flags or the current context name.
+fn client(connection: &Connection, global: &Global) -> Result<fleet_api::Client, Failure> {
+    cli_base::context::client(connection, global).map(Into::into)
+}

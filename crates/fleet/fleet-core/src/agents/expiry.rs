@@ -1,0 +1,87 @@
+//! Removes long-disconnected agents and unreferenced blobs.
+
+use std::time::Duration;
+
+use model::UnixMillis;
+use opamp_proto::InstanceUid;
+use server_base::clock;
+use store::StoreError;
+
+use crate::runtime::Runtime;
+
+const PERIOD: Duration = Duration::from_secs(600);
+/// Maximum rows per transaction, so that concurrent agent reports are not blocked.
+pub(super) const BATCH_SIZE: u32 = 500;
+
+pub(crate) async fn run(runtime: Runtime) {
+    tokio::join!(by_setting(&runtime), by_token(&runtime));
+}
+
+async fn by_setting(runtime: &Runtime) {
+    let mut clock = server_base::tasks::every(PERIOD);
+    loop {
+        clock.tick().await;
+        warn(sweep(runtime).await);
+    }
+}
+
+/// Agents cannot connect while no server runs, so expiry is counted from the start of this task at the earliest.
+async fn by_token(runtime: &Runtime) {
+    let since = clock::now();
+    loop {
+        let added = runtime.credentials.expiry_added.notified();
+        let Some(shortest) = runtime.credentials.shortest_expiry() else {
+            added.await;
+            continue;
+        };
+        let period = (shortest / 4).clamp(Duration::from_secs(1), PERIOD);
+        if tokio::time::timeout(period, added).await.is_err() {
+            warn(expire_ephemeral(runtime, since).await);
+        }
+    }
+}
+
+fn warn(result: Result<(), StoreError>) {
+    if let Err(error) = result {
+        tracing::warn!(error = &error as &dyn std::error::Error, "cannot remove expired agents");
+    }
+}
+
+async fn expire_ephemeral(runtime: &Runtime, since: UnixMillis) -> Result<(), StoreError> {
+    while finish_batch(
+        runtime,
+        runtime.store.expire_ephemeral_agents((since, clock::now()), BATCH_SIZE).await?,
+    )
+    .await
+    {}
+    Ok(())
+}
+
+/// Cleans up after a batch of removed agents. Returns whether more may be due.
+async fn finish_batch(runtime: &Runtime, expired: Vec<InstanceUid>) -> bool {
+    if !expired.is_empty() {
+        tracing::info!(
+            agents = expired.len(),
+            "removed {} agents that were disconnected for too long",
+            expired.len()
+        );
+        super::evict(runtime.server.handler(), &expired).await;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    expired.len() == BATCH_SIZE as usize
+}
+
+async fn sweep(runtime: &Runtime) -> Result<(), StoreError> {
+    if let Some(expiry) = runtime.settings.agent_expiry {
+        while finish_batch(
+            runtime,
+            runtime.store.expire_agents(clock::now().before(expiry), BATCH_SIZE).await?,
+        )
+        .await
+        {}
+    }
+    while runtime.store.sweep_blobs(BATCH_SIZE).await? > 0 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,522 @@
+//! Operator changes to assignments, overrides and labels. Each is persisted, then applied to the plan, then pushed to
+//! agents.
+
+use std::collections::HashSet;
+
+use fleet_model::assignment::rollout::batch_size;
+use fleet_model::assignment::{ApprovalState, Fault, FaultKind, SlotContent, Strategy};
+use fleet_model::{Assignment, AssignmentState, ConfigState, Grant, Slot};
+use fleet_store::{AssignmentChange, LabelReport, LabelTarget, Override};
+use model::{AssignmentId, ConfigId, LabelChange, Labels, RevisionId, Selector};
+use opamp_proto::InstanceUid;
+use opamp_server::Server;
+use serde_json::{Value, json};
+use server_base::clock;
+use store::{AuditEntry, Expected, StoreError};
+
+use super::preview::Proposal;
+use crate::configs::Configs;
+use crate::configs::error::ChangeError;
+use crate::configs::live::live;
+use crate::configs::offers::retry_package;
+use crate::opamp::Endpoint;
+use crate::peers::{Notice, Uid, route, wrap};
+use crate::plan::Plan;
+
+/// Parameters of a new rollout.
+#[derive(Debug, Clone)]
+pub struct NewRollout {
+    pub config: ConfigId,
+    pub slot: Slot,
+    pub revision: RevisionId,
+    pub selector: Selector,
+    pub priority: i32,
+    pub batch_percent: u8,
+    pub strategy: Strategy,
+    pub author: String,
+}
+
+impl Configs {
+    /// Creates an assignment and starts its rollout.
+    pub async fn assign(
+        &self,
+        server: &Server<Endpoint>,
+        new: NewRollout,
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        self.require_secrets(&plan, new.revision).await?;
+        let proposal = Proposal { id: None, slot: new.slot, selector: &new.selector, priority: new.priority };
+        let eligible = self.eligible(proposal, new.revision).await?;
+        let now = clock::now();
+        let created = self
+            .store
+            .create_assignment(
+                Assignment {
+                    id: AssignmentId(0),
+                    config: new.config,
+                    slot: new.slot,
+                    selector: new.selector,
+                    priority: new.priority,
+                    state: AssignmentState::Rolling,
+                    settled: new.strategy.is_immediate(new.batch_percent).then_some(new.revision),
+                    target: Some(new.revision),
+                    batch_percent: new.batch_percent,
+                    rollout_percent: new.batch_percent,
+                    batch_size: batch_size(eligible, new.batch_percent),
+                    batches: 0,
+                    rollout_strategy: new.strategy.clone(),
+                    strategy: new.strategy,
+                    rollout_started: now,
+                    approval: ApprovalState::NotRequested,
+                    pause: None,
+                    created_by: new.author,
+                    created_at: now,
+                    updated_at: now,
+                    version: 1,
+                },
+                audit,
+            )
+            .await?;
+        let mut next = Plan::clone(&plan);
+        next.put(created.clone());
+        self.commit_plan(server, next, created.id, Reach::AllAgents).await?;
+        Ok(created)
+    }
+
+    /// Rolls an assignment out to another revision, which may be older. Agents that rejected this revision and rolled
+    /// themselves back are offered it again.
+    pub async fn set_revision(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        versions: Expected,
+        revision: RevisionId,
+        (percent, strategy): (u8, Strategy),
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let from = find(&plan, id, &versions)?;
+        if from.state == AssignmentState::Clearing {
+            return Err(ChangeError::State("the assignment is being cleared; create a new one"));
+        }
+        self.require_secrets(&plan, revision).await?;
+        let eligible = self.eligible(from.into(), revision).await?;
+        let (is_immediate, now) = (strategy.is_immediate(percent), clock::now());
+        // Agents that already have the revision from an earlier attempt stay part of the rollout.
+        let retained = || plan.grants(id).filter(|(_, grant)| grant.is_for(revision) && !is_immediate);
+        let to = Assignment {
+            state: AssignmentState::Rolling,
+            settled: if is_immediate { Some(revision) } else { from.settled },
+            target: Some(revision),
+            rollout_percent: percent,
+            batch_size: batch_size(eligible, percent),
+            batches: retained().map(|(_, grant)| grant.batch).max().unwrap_or(0),
+            rollout_strategy: strategy,
+            rollout_started: now,
+            approval: ApprovalState::NotRequested,
+            pause: None,
+            updated_at: now,
+            ..from.clone()
+        };
+        let retried: Vec<_> = match plan.revision(revision).and_then(|known| known.offer()) {
+            // A composed offer has its own hash.
+            offer if from.slot.is_config() && plan.has_stacks() => {
+                let places = self.store.slot_placements(from.slot, self.rejections.all()).await?;
+                let failed = places.into_iter().filter(|(_, it)| {
+                    (it.state, it.assignment, it.revision) == (ConfigState::Failed, Some(id), Some(revision))
+                });
+                let plain = offer.map(|offer| self.rejections.agents(id, offer.hash())).unwrap_or_default();
+                failed.map(|(uid, _)| uid).chain(plain).collect()
+            }
+            Some(offer) => self.rejections.agents(id, offer.hash()),
+            None if matches!(from.slot, Slot::Package(_)) => {
+                let remote = self.peers.call_reachable::<Vec<Uid>>(route::RETRY, &(id, revision)).await;
+                let remote = remote.into_iter().flatten().map(|uid| uid.0);
+                remote.chain(self.retry_packages(server, id, revision)).collect()
+            }
+            None => Vec::new(),
+        };
+        // Their response deadline restarts, and a second failure counts.
+        let retried_uids: HashSet<_> = retried.iter().collect();
+        let renewed = retained().filter(|(uid, grant)| {
+            retried_uids.contains(uid) || (grant.failure.is_some() && !grant.forgiven)
+        });
+        let grant =
+            renewed.map(|(uid, grant)| (uid, Grant { at: now, forgiven: false, failure: None, ..*grant }));
+        // A grant that was rolled back to the settled revision is obsolete.
+        let is_obsolete = |grant: &Grant| {
+            grant.previous == from.settled.map_or(SlotContent::Unknown, SlotContent::Revision)
+        };
+        let revoke =
+            plan.grants(id).filter(|(_, grant)| grant.reverted && is_obsolete(grant)).map(|(uid, _)| uid);
+        let (grant, revoke) = (grant.collect(), revoke.collect());
+        let change = AssignmentChange {
+            settle: is_immediate || plan.withdrawn.contains(&id),
+            grant,
+            revoke,
+            ..AssignmentChange::of(to)
+        };
+        self.change_and_retry(server, &plan, change, &retried, audit).await
+    }
+
+    /// Updates an assignment's targeting or rollout settings.
+    pub async fn amend(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        versions: Expected,
+        amend: impl FnOnce(&mut Assignment) + Send,
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let mut to = find(&plan, id, &versions)?.clone();
+        amend(&mut to);
+        if to.state == AssignmentState::Rolling || to.state == AssignmentState::Paused {
+            let target = to.target.unwrap_or(RevisionId(0));
+            let eligible = self.eligible((&to).into(), target).await?;
+            to.batch_size = batch_size(eligible, to.rollout_percent);
+        }
+        to.updated_at = clock::now();
+        self.change(server, &plan, AssignmentChange::of(to), audit).await
+    }
+
+    /// Pauses a rollout until an operator resumes it.
+    pub async fn pause(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        versions: Expected,
+        reason: String,
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let from = find(&plan, id, &versions)?;
+        if from.state != AssignmentState::Rolling {
+            return Err(ChangeError::State("only a rollout in progress can be paused"));
+        }
+        let pause = Some(Fault { kind: FaultKind::Operator, agent: None, text: reason });
+        let to =
+            Assignment { state: AssignmentState::Paused, pause, updated_at: clock::now(), ..from.clone() };
+        self.change(server, &plan, AssignmentChange::of(to), audit).await
+    }
+
+    /// Resumes a paused rollout. Existing faults do not pause it again.
+    pub async fn resume(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        versions: Expected,
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let from = find(&plan, id, &versions)?;
+        if from.state != AssignmentState::Paused {
+            return Err(ChangeError::State("only a paused rollout can be resumed"));
+        }
+        let forgive = self.faulty(server, &plan, from);
+        let to = Assignment {
+            state: AssignmentState::Rolling,
+            pause: None,
+            updated_at: clock::now(),
+            ..from.clone()
+        };
+        self.change(
+            server,
+            &plan,
+            AssignmentChange { ignore_failures: forgive, ..AssignmentChange::of(to) },
+            audit,
+        )
+        .await
+    }
+
+    /// Lets a rollout that awaits approval release its next stage.
+    pub async fn approve(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        versions: Expected,
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let from = find(&plan, id, &versions)?;
+        if (from.state, from.approval) != (AssignmentState::Rolling, ApprovalState::Pending) {
+            return Err(ChangeError::State("the rollout is not awaiting approval"));
+        }
+        let to = Assignment { approval: ApprovalState::Approved, updated_at: clock::now(), ..from.clone() };
+        self.change(server, &plan, AssignmentChange::of(to), audit).await
+    }
+
+    /// Aborts a rollout. Agents that have the new revision keep it, and no others are released.
+    pub async fn abort(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        versions: Expected,
+        reason: String,
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let from = find(&plan, id, &versions)?;
+        if !matches!(from.state, AssignmentState::Rolling | AssignmentState::Paused) {
+            return Err(ChangeError::State("no rollout is in progress"));
+        }
+        let (state, updated_at) = (AssignmentState::Aborted, clock::now());
+        // Keep the original fault, which is more informative than the abort.
+        let pause = Some(match from.pause.clone().filter(|fault| fault.kind != FaultKind::Operator) {
+            Some(fault) => Fault { text: format!("{}; then: {reason}", fault.text), ..fault },
+            None => Fault { kind: FaultKind::Operator, agent: None, text: reason },
+        });
+        let to = Assignment { state, pause, updated_at, ..from.clone() };
+        self.change(server, &plan, AssignmentChange::of(to), audit).await
+    }
+
+    /// Removes an assignment. With `clear`, its agents are first offered the empty configuration. Otherwise they keep
+    /// what they run.
+    pub async fn unassign(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        versions: Expected,
+        clear: bool,
+        audit: AuditEntry,
+    ) -> Result<(), ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let from = find(&plan, id, &versions)?;
+        if clear && matches!(from.slot, Slot::Opamp | Slot::Other) {
+            return Err(ChangeError::State(
+                "OpAMP cannot withdraw these connection settings; roll out other settings, or remove the assignment without clearing",
+            ));
+        }
+        if clear {
+            let (state, updated_at) = (AssignmentState::Clearing, clock::now());
+            let to = Assignment { state, pause: None, updated_at, ..from.clone() };
+            // A withdrawn assignment has no configuration left to clear.
+            let change =
+                AssignmentChange { settle: plan.withdrawn.contains(&id), ..AssignmentChange::of(to) };
+            self.change(server, &plan, change, audit).await?;
+            return Ok(());
+        }
+        if is_merged_layer(&plan, from) {
+            return Err(ChangeError::State(
+                "agents cannot keep a layer without its assignment; remove it with --clear, which takes it off them",
+            ));
+        }
+        self.store.delete_assignment(id, audit.with(Some(audit_json(&plan, from)), None)).await?;
+        let mut next = Plan::clone(&plan);
+        next.remove(id);
+        self.commit_plan(server, next, id, Reach::AllAgents).await?;
+        Ok(())
+    }
+
+    /// Drops a removed agent's pin from the plan. The stored pin was deleted with its row.
+    pub(crate) async fn forget_pin(&self, uid: InstanceUid) {
+        let _changing = self.changing.lock().await;
+        let mut next = Plan::clone(&self.plan());
+        next.pin(uid, None);
+        self.set_plan(next);
+    }
+
+    /// Pins an agent to a revision, or unpins it. Returns `false` if there was no pin to remove.
+    pub async fn pin(
+        &self,
+        server: &Server<Endpoint>,
+        uid: InstanceUid,
+        to: Option<Override>,
+        audit: AuditEntry,
+    ) -> Result<bool, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let was_pinned = match &to {
+            Some(to) => {
+                self.require_secrets(&self.plan(), to.revision).await?;
+                self.store.set_override(to.clone(), audit).await?;
+                self.rejections.set(uid, None);
+                self.peers.publish(Notice::Retry(Slot::Config, vec![Uid(uid)]));
+                true
+            }
+            None => self.store.remove_override(uid, audit).await?,
+        };
+        let mut next = Plan::clone(&self.plan());
+        next.pin(uid, to);
+        next.load_revisions(&self.store).await?;
+        self.set_plan(next);
+        self.decide_some(server, &[uid]);
+        Ok(was_pinned)
+    }
+
+    /// Changes agents' labels and re-evaluates their assignments.
+    pub async fn label(
+        &self,
+        server: &Server<Endpoint>,
+        target: LabelTarget,
+        change: LabelChange,
+        entry: AuditEntry,
+    ) -> Result<LabelReport, StoreError> {
+        let _changing = self.changing.lock().await;
+        let report = self.store.label_agents(target, change, entry).await?;
+        if !report.changed.is_empty() {
+            let uids: Vec<_> = report.changed.iter().map(|(uid, _)| *uid).collect();
+            let mut next = Plan::clone(&self.plan());
+            next.label(report.changed.iter().cloned());
+            self.set_plan(next);
+            self.decide_some(server, &uids);
+        }
+        Ok(report)
+    }
+
+    /// Drops the labels and rejections of removed agents.
+    pub(crate) async fn forget_labels(&self, uids: &[InstanceUid]) {
+        let _changing = self.changing.lock().await;
+        uids.iter().for_each(|uid| self.rejections.set(*uid, None));
+        if self.plan().has_labels(uids) {
+            let mut next = Plan::clone(&self.plan());
+            next.label(uids.iter().map(|uid| (*uid, Labels::new())));
+            self.set_plan(next);
+        }
+    }
+
+    /// Persists an assignment change and applies it to the plan.
+    async fn change(
+        &self,
+        server: &Server<Endpoint>,
+        plan: &Plan,
+        change: AssignmentChange,
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        self.change_and_retry(server, plan, change, &[], audit).await
+    }
+
+    /// Like `change`, but clears the rejections of `retried` before the rollout can see them and pause again.
+    async fn change_and_retry(
+        &self,
+        server: &Server<Endpoint>,
+        plan: &Plan,
+        change: AssignmentChange,
+        retried: &[InstanceUid],
+        audit: AuditEntry,
+    ) -> Result<Assignment, ChangeError> {
+        let mut next = Plan::clone(plan);
+        next.put(change.assignment.clone());
+        next.load_revisions(&self.store).await?;
+        let before = plan.assignment(change.assignment.id).map(|from| audit_json(plan, from));
+        let entry = audit.with(before, Some(audit_json(&next, &change.assignment)));
+        let changed =
+            self.store.change_assignment(change.clone(), entry).await?.ok_or(ChangeError::Conflict)?;
+        self.clear_failures(server, changed.slot, retried);
+        if !retried.is_empty() {
+            self.peers.publish(Notice::Retry(changed.slot, wrap(retried.iter().copied())));
+        }
+        next.apply(&change, changed.clone());
+        let before = plan.assignment(changed.id).map(|one| (&one.selector, one.priority));
+        let reach = match before == Some((&changed.selector, changed.priority)) {
+            true => Reach::AssignedAgents,
+            false => Reach::AllAgents,
+        };
+        self.commit_plan(server, next, changed.id, reach).await?;
+        Ok(changed)
+    }
+
+    /// Lets agents that failed try again.
+    pub(crate) fn clear_failures(&self, server: &Server<Endpoint>, slot: Slot, uids: &[InstanceUid]) {
+        for uid in uids {
+            if slot.is_config() {
+                self.rejections.set(*uid, None);
+            }
+            for mut all in [self.updates(), server_base::lock(&self.relay.updates)] {
+                all.entry((*uid, slot)).and_modify(|update| update.fault = None);
+            }
+        }
+        self.decide_some(server, uids);
+    }
+
+    /// Offers a version again to this server's agents that failed to install it, and returns them.
+    pub(crate) fn retry_packages(
+        &self,
+        server: &Server<Endpoint>,
+        id: AssignmentId,
+        revision: RevisionId,
+    ) -> Vec<InstanceUid> {
+        let plan = self.plan();
+        let failed = live(server).into_iter().filter(|agent| retry_package(agent, &plan, id, revision));
+        failed.map(|agent| agent.instance_uid()).collect()
+    }
+
+    async fn commit_plan(
+        &self,
+        server: &Server<Endpoint>,
+        mut next: Plan,
+        id: AssignmentId,
+        reach: Reach,
+    ) -> Result<(), StoreError> {
+        next.load_revisions(&self.store).await?;
+        let reach = if next.withdrawn == self.plan().withdrawn { reach } else { Reach::AllAgents };
+        self.set_plan(next);
+        self.hub.assignments_changed([id]);
+        match reach {
+            Reach::AllAgents => Self::decide_all(server).await,
+            Reach::AssignedAgents => Self::refresh_all(server, id).await,
+        }
+        Ok(())
+    }
+
+    fn decide_some(&self, server: &Server<Endpoint>, uids: &[InstanceUid]) {
+        for agent in uids.iter().filter_map(|uid| server.agents().get(*uid)) {
+            self.reconsider(&agent);
+        }
+        self.wake.notify_one();
+    }
+}
+
+/// Whether deleting an assignment would remove a layer from agents. A Bridge keeps resources that an offer omits.
+fn is_merged_layer(plan: &Plan, one: &Assignment) -> bool {
+    let contents = one.goal().and_then(|id| plan.revision(id)?.contents.as_ref());
+    let has_given =
+        one.settled.is_some() || plan.grants(one.id).any(|(_, grant)| grant.content().revision().is_some());
+    one.slot.is_layer()
+        && one.state != AssignmentState::Clearing
+        && has_given
+        && contents.is_none_or(|contents| contents.refusal(false).is_none())
+}
+
+/// Returns an assignment's representation in the audit log.
+pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
+    let number = |id: Option<RevisionId>| id.and_then(|id| plan.revision(id)).map(|known| known.number);
+    json!({
+        "selector": assignment.selector.to_string(),
+        "priority": assignment.priority,
+        "state": assignment.state.as_str(),
+        "revision": number(assignment.goal()),
+        "settled_revision": number(assignment.settled),
+        "batch_percent": assignment.batch_percent,
+        "rollout_batch_percent": assignment.rollout_percent,
+        "strategy": crate::strategy::in_effect(&assignment.rollout_strategy, assignment.rollout_percent),
+        "pause": assignment.pause.as_ref().map(|fault| json!({
+            "kind": fault.kind.as_str(),
+            "agent": fault.agent.map(|uid| uid.to_string()),
+            "text": fault.text,
+        })),
+    })
+}
+
+/// The agents affected by an assignment change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    /// All agents, because the set of matching agents changed.
+    AllAgents,
+    /// Only the agents that the assignment already controls.
+    AssignedAgents,
+}
+
+fn find<'p>(plan: &'p Plan, id: AssignmentId, versions: &Expected) -> Result<&'p Assignment, ChangeError> {
+    let found = plan.assignment(id).ok_or(ChangeError::Unknown(id))?;
+    versions.check(found.version, "the assignment").map_err(|_| ChangeError::Conflict)?;
+    Ok(found)
+}

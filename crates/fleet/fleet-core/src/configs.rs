@@ -1,0 +1,225 @@
+//! Delivers each agent's desired configuration, packages and connection settings, as `crate::plan` defines them.
+//!
+//! - `decide`: computes one live agent's offer, using the pure rules in `fleet_model::assignment`.
+//! - `guard`: the safety check on every offer.
+//! - `offers`: packages and connection settings.
+//! - `live`, `mirror`: the agents of an assignment on this server and on the others.
+//! - `secrets`, `baselines`, `rejections`: the stored state that offers depend on.
+//!
+//! An operator's change is durable before it enters the plan, and in the plan before any agent receives it.
+
+pub(crate) mod baselines;
+pub mod config_tracker;
+mod damping;
+mod decide;
+pub mod error;
+mod failures;
+mod guard;
+pub(crate) mod live;
+pub(crate) mod mirror;
+pub(crate) mod observed;
+pub(crate) mod offers;
+pub(crate) mod own_metrics;
+mod rejections;
+pub(crate) mod secrets;
+mod token_labels;
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+
+pub(crate) use config_tracker::ConfigTracker;
+pub use failures::FailureGroup;
+pub(crate) use failures::Failures;
+use fleet_model::assignment::rollout::Status;
+use fleet_model::assignment::{ApplyStatus, Damper};
+use fleet_model::{ConfigPlacement, ConfigState, Slot};
+use fleet_store::Store;
+pub(crate) use mirror::SyncReply;
+use model::AssignmentId;
+pub(crate) use offers::Offers;
+use opamp_proto::InstanceUid;
+use rejections::Rejections;
+use server_base::events::Hub;
+use server_base::secrets::Sealer;
+use store::StoreError;
+use tokio::sync::Notify;
+
+use crate::peers::{Notice, Peers};
+pub(crate) use crate::plan::{Plan, to_config_files};
+
+/// Snapshot of an agent's state at the time of a change. The agent may disconnect before it is processed.
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
+pub(crate) struct AgentUpdate {
+    pub(crate) place: ConfigPlacement,
+    pub(crate) standing: Option<ApplyStatus>,
+    pub(crate) healthy: Option<bool>,
+    /// Whether it was healthy when its desired configuration last changed.
+    pub(crate) was_healthy: bool,
+    /// The placement at the time of a failure. Boxed, since every agent has updates but few fail.
+    pub(crate) fault: Option<Box<ConfigPlacement>>,
+    /// Whether it reported an effective configuration that has not been checked for drift.
+    pub(crate) reports_anew: bool,
+    /// Whether it reported progress, which extends its response deadline.
+    pub(crate) progressed: bool,
+}
+
+impl AgentUpdate {
+    fn of(tracked: &crate::plan::tracked::Tracked, healthy: Option<bool>, progressed: bool) -> Self {
+        let crate::plan::tracked::Tracked { place, standing, was_healthy, desired: _ } = tracked.clone();
+        Self { place, standing, healthy, was_healthy, fault: None, reports_anew: false, progressed }
+    }
+
+    fn with_fault(self) -> Self {
+        // The state of a base is that of the whole agent, which a layer may have failed.
+        let is_at_fault =
+            self.place.state == ConfigState::Failed && self.standing != Some(ApplyStatus::Applying);
+        let fault = is_at_fault.then(|| Box::new(self.place.clone()));
+        Self { fault, ..self }
+    }
+}
+
+/// Merges an update. A fault and a pending drift check are kept until processed, regardless of later reports.
+fn merge(all: &mut AgentUpdates, key: (InstanceUid, Slot), mut update: AgentUpdate) {
+    match all.entry(key) {
+        Entry::Vacant(vacant) => drop(vacant.insert(update)),
+        Entry::Occupied(mut known) => {
+            let earlier = known.get_mut();
+            update.fault = update.fault.or_else(|| earlier.fault.take());
+            update.reports_anew |= earlier.reports_anew;
+            update.progressed |= earlier.progressed;
+            *earlier = update;
+        }
+    }
+}
+
+/// Pending updates by agent and slot.
+pub(crate) type AgentUpdates = HashMap<(InstanceUid, Slot), AgentUpdate>;
+
+/// The desired configuration of all agents.
+#[derive(Debug)]
+pub struct Configs {
+    pub store: Store,
+    pub(crate) hub: Arc<Hub>,
+    plan: RwLock<Arc<Plan>>,
+    /// Serialises read-modify-write changes by operators and rollouts.
+    pub(crate) changing: tokio::sync::Mutex<()>,
+    /// Agents whose placement changed or that reported a new status.
+    updates: Mutex<AgentUpdates>,
+    /// Agents whose own reports recently changed their desired configuration.
+    dampers: Mutex<HashMap<InstanceUid, Damper>>,
+    /// Recent failures.
+    pub(crate) failures: Failures,
+    pub(crate) rejections: Rejections,
+    unsaved: Mutex<baselines::Unsaved>,
+    offers: offers::Common,
+    /// Latest status of each active rollout.
+    pub statuses: Mutex<HashMap<AssignmentId, Status>>,
+    pub telemetry: crate::telemetry::Telemetry,
+    pub(crate) wake: Notify,
+    pub(crate) peers: Arc<Peers>,
+    /// Whether this server runs the rollouts.
+    pub(crate) leading: AtomicBool,
+    pub(crate) mirror: mirror::Mirror,
+    pub(crate) relay: mirror::Relay,
+    forwarded_exports: Arc<tokio::sync::Semaphore>,
+}
+
+impl Configs {
+    /// Loads the plan and rejections from the store.
+    pub(crate) async fn load(
+        store: Store,
+        sealer: Sealer,
+        hub: Arc<Hub>,
+        peers: Arc<Peers>,
+        settings: &crate::runtime::Settings,
+    ) -> Result<Self, StoreError> {
+        let plan = Plan::load(&store, sealer).await?;
+        let rejections = Rejections::load(&store).await?;
+        Ok(Self {
+            store,
+            hub,
+            plan: RwLock::new(Arc::new(plan)),
+            changing: tokio::sync::Mutex::default(),
+            updates: Mutex::default(),
+            dampers: Mutex::default(),
+            failures: Failures::default(),
+            rejections,
+            unsaved: Mutex::default(),
+            offers: offers::Common::new(settings.public_tls, settings.server_ca.clone()),
+            statuses: Mutex::default(),
+            telemetry: Default::default(),
+            wake: Notify::new(),
+            peers,
+            leading: AtomicBool::new(false),
+            mirror: mirror::Mirror::default(),
+            relay: mirror::Relay::default(),
+            forwarded_exports: Arc::new(tokio::sync::Semaphore::new(own_metrics::MAX_FORWARDED)),
+        })
+    }
+
+    /// Returns the current plan.
+    pub fn plan(&self) -> Arc<Plan> {
+        self.plan.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Takes the change lock, to alter packages, profiles or token rotations in the store.
+    pub async fn begin_change(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.changing.lock().await
+    }
+
+    /// Ends such a change: rereads packages and token rotations, and updates every agent's offers.
+    pub async fn reload(
+        &self,
+        server: &opamp_server::Server<crate::opamp::Endpoint>,
+        _change: tokio::sync::MutexGuard<'_, ()>,
+    ) -> Result<(), StoreError> {
+        let mut next = Plan::clone(&self.plan());
+        next.reload(&self.store).await?;
+        self.set_plan(next);
+        Self::decide_all(server).await;
+        Ok(())
+    }
+
+    /// Rereads the whole plan after another server changed it, and updates every agent's offers.
+    pub(crate) async fn reload_plan(
+        &self,
+        server: &opamp_server::Server<crate::opamp::Endpoint>,
+    ) -> Result<(), StoreError> {
+        let _changing = self.changing.lock().await;
+        self.install_plan(Plan::load(&self.store, self.plan().secrets.sealer.clone()).await?);
+        Self::decide_all(server).await;
+        Ok(())
+    }
+
+    /// Lets this server run the rollouts.
+    pub(crate) fn lead(&self) {
+        self.leading.store(true, Ordering::Release);
+        self.relay.clear();
+        self.wake.notify_one();
+    }
+
+    /// Installs a new plan and notifies the other servers.
+    pub(crate) fn set_plan(&self, plan: Plan) {
+        self.install_plan(plan);
+        self.peers.publish(Notice::Plan);
+    }
+
+    fn install_plan(&self, plan: Plan) {
+        *self.plan.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(plan);
+        self.wake.notify_one();
+    }
+
+    pub(crate) fn updates(&self) -> MutexGuard<'_, AgentUpdates> {
+        self.updates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Queues an agent update for the rollout task.
+    fn record_update(&self, key: (InstanceUid, Slot), update: AgentUpdate) {
+        let update = update.with_fault();
+        self.relay(key, &update);
+        merge(&mut self.updates(), key, update);
+        self.wake.notify_one();
+    }
+}

@@ -1,0 +1,41 @@
+//! Rate-limits agents whose own reports keep changing their desired configuration. The policy is
+//! `model::assignment::Damper`. This module tracks it per agent.
+
+use std::sync::{MutexGuard, PoisonError};
+
+use fleet_model::assignment::Damper;
+use opamp_proto::InstanceUid;
+use opamp_server::Server;
+use server_base::clock;
+
+use super::Configs;
+use crate::opamp::Endpoint;
+
+type Dampers = std::collections::HashMap<InstanceUid, Damper>;
+
+impl Configs {
+    fn dampers(&self) -> MutexGuard<'_, Dampers> {
+        self.dampers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether an agent's own report may change its desired configuration now.
+    pub(super) fn may_change(&self, uid: InstanceUid) -> bool {
+        self.dampers().entry(uid).or_default().change(clock::now()).is_ok()
+    }
+
+    /// Re-evaluates damped agents whose delay has passed, and drops expired dampers.
+    pub(crate) fn decide_damped(&self, server: &Server<Endpoint>) {
+        let now = clock::now();
+        let due: Vec<_> = {
+            let mut dampers = self.dampers();
+            dampers.retain(|_, damper| !damper.is_expired(now));
+            dampers.iter().filter(|(_, damper)| damper.may_change(now)).map(|(uid, _)| *uid).collect()
+        };
+        for agent in due.into_iter().filter_map(|uid| server.agents().get(uid)) {
+            let waits = agent.data().config_tracker().as_ref().is_some_and(|placed| placed.is_damped);
+            if waits && self.may_change(agent.instance_uid()) {
+                self.decide(&agent, None);
+            }
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! The final check before a session is given a configuration offer: an offer must not remove anything that an operator
+//! did not ask to remove. If that is uncertain, the offer is withheld and the agent's state shows why.
+//!
+//! An offer to an OpAMP Bridge is composed from the effective configuration in the current report, never from the
+//! stored one, which may be stale and has no secrets. So each offer starts with a request for the Bridge's full state.
+//! The offer keeps the revision's hash, so changes to other resources do not trigger a new offer.
+
+mod pods;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use agent_config::bridge::{self, Change, Files};
+use bytes::Bytes;
+use fleet_model::assignment::{Desired, DesiredSource};
+use fleet_model::{Assignment, AssignmentState};
+use model::UnixMillis;
+use opamp_proto::Part;
+use opamp_proto::server::ConfigOffer;
+use opamp_proto::wire::{self, AgentCapabilities as Bit, Message as _};
+use opamp_server::StatusReport;
+pub(super) use pods::Pods;
+
+use super::config_tracker::sanitize_text;
+use super::{ConfigTracker, Configs, Plan};
+use crate::opamp::LiveAgent;
+use crate::plan::stack::Stack;
+
+const AWAITING_REPORT: &str = "waiting for the Bridge to report its current resources";
+const SAVING: &str = "saving the Bridge's resources for a rollback";
+
+/// Why an agent is not offered its desired configuration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Withheld {
+    /// The agent cannot accept it.
+    Unsuitable(String),
+    /// An offer is not safe yet.
+    Pending(String),
+    /// The agent has nothing from this assignment to clear.
+    Unneeded,
+}
+
+/// A revision's hash and the start of its rollout.
+pub(super) type Attempt = (Bytes, UnixMillis);
+
+/// Guard state for a connected Bridge.
+#[derive(Debug, Default)]
+pub(super) struct Bridge {
+    /// The resources in its latest health report.
+    listed: BTreeSet<String>,
+    /// Whether a request for its effective configuration is outstanding.
+    asked: bool,
+    /// The hash of the last offer, and the resources that offers create and no report has shown yet.
+    creating: (Bytes, Files),
+    /// The offer whose baseline is stored.
+    pub(super) saved: Option<Attempt>,
+}
+
+/// What the session is to offer.
+type Verdict = Result<Option<Arc<ConfigOffer>>, Withheld>;
+
+impl Configs {
+    /// Gives the session the permitted form of `placed.offer`. Does not wake the connection if the offer is unchanged
+    /// (S12).
+    pub(super) fn guard(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        placed: &mut ConfigTracker,
+        report: Option<&StatusReport<'_>>,
+    ) {
+        let refusal = refusal(agent, plan, placed);
+        let wanted = placed.offer.clone().filter(|_| placed.rolled_back.is_none() && refusal.is_none());
+        if let Some(pods) = &mut placed.pods {
+            let is_sent = |offer: &Arc<ConfigOffer>| {
+                agent.read(|session| {
+                    session.config_hash() == Some(&offer.hash()[..])
+                        || session.offered().is_some_and(|(offered, _)| offered.hash() == offer.hash())
+                })
+            };
+            pods.observe(report, wanted.as_ref().is_some_and(is_sent));
+        }
+        let verdict = if !agent.data().is_approved() {
+            Ok(None)
+        } else if agent.read(|session| session.part(Part::Description).is_none()) {
+            // It may be a Bridge. A reconnecting agent describes itself in its next message.
+            let is_late = report.is_some_and(|report| !report.is_first());
+            Err(Withheld::Pending(if is_late { "the agent has not described itself" } else { "" }.to_owned()))
+        } else if let (lead, Some(bridge)) = (placed.lead(), &mut placed.bridge) {
+            self.for_bridge(agent, plan, bridge, (lead, placed.stack.as_deref(), wanted), report)
+        } else {
+            for_others(agent, plan, placed, wanted).and_then(|offer| match &mut placed.pods {
+                Some(pods) => pods.fit(agent, offer, report),
+                None => Ok(offer),
+            })
+        };
+        placed.withheld = refusal.map(Withheld::Unsuitable).or_else(|| verdict.clone().err()).map(Box::new);
+        let offer = verdict.ok().flatten();
+        placed.was_offered |= offer.is_some();
+        if agent.read(|session| session.offered().map(|(offered, _)| offered) != offer.as_ref()) {
+            agent.offer_config(offer);
+        }
+    }
+
+    fn for_bridge(
+        &self,
+        agent: &LiveAgent,
+        plan: &Plan,
+        bridge: &mut Bridge,
+        (desired, stack, wanted): (Desired, Option<&Stack>, Option<Arc<ConfigOffer>>),
+        report: Option<&StatusReport<'_>>,
+    ) -> Verdict {
+        let (reported, is_relisted) = bridge.observe(report);
+        let (applied_hash, offered) = agent.read(|session| {
+            (
+                session.config_hash().unwrap_or_default().to_vec(),
+                session.offered().map(|(offered, _)| offered.clone()),
+            )
+        });
+        if bridge.creating.0 == applied_hash {
+            bridge.creating.1.clear();
+        }
+        let restored = plan.baselines.resources(agent.instance_uid(), &applied_hash);
+        // A rollback restores resources even if the assignment that decides next has nothing to offer.
+        let (desired, wanted) = match wanted {
+            Some(wanted) => (desired, wanted),
+            None if restored.is_some() => (Desired::Unmanaged, plan.empty.clone()),
+            None => return Ok(None),
+        };
+        let (hash, offered) = (wanted.hash(), offered.filter(|offered| offered.hash() == wanted.hash()));
+        if *hash == applied_hash {
+            // The session does not send an offer that the agent already has.
+            return Ok(offered.or(Some(wanted)));
+        }
+        let is_rollback = restored.is_some();
+        let mut change = change(agent, plan, (desired, &wanted), &applied_hash, restored.unwrap_or_default());
+        if let Some(stack) = stack {
+            change.delete = stack.deletions(plan);
+        }
+        if change == Change::default() && desired.revision().is_none() {
+            return Err(Withheld::Unneeded);
+        }
+        let Some(reported) = reported else {
+            let is_status = report.is_some_and(|report| report.changed().contains(Part::RemoteConfigStatus));
+            if offered.is_some() && !is_relisted && !is_status {
+                return Ok(offered);
+            }
+            if !std::mem::replace(&mut bridge.asked, true) {
+                agent.request_effective_config();
+            }
+            return Err(Withheld::Pending(AWAITING_REPORT.to_owned()));
+        };
+        let mut config_map = change
+            .offer(&reported, &bridge.listed)
+            .map_err(|reason| Withheld::Pending(sanitize_text(&reason)))?;
+        if let Desired::Revision(DesiredSource::Assignment(id), revision) = desired
+            && let Some(attempt) = plan.assignment(id).map(|one| (hash.clone(), one.rollout_started))
+            && !is_rollback
+            && bridge.saved.as_ref() != Some(&attempt)
+        {
+            self.save_resources(agent.instance_uid(), (id, revision), attempt, change.replaced(&reported));
+            return Err(Withheld::Pending(SAVING.to_owned()));
+        }
+        // The report may predate an earlier offer, and this one would then delete what that one creates.
+        let mut creating = std::mem::take(&mut bridge.creating.1);
+        creating.extend(change.set);
+        creating.retain(|name, _| !reported.contains_key(name) && !change.delete.contains(name));
+        config_map.extend(creating.clone());
+        bridge.creating = (hash.clone(), creating);
+        Ok(Some(ConfigOffer::with_hash(wire::AgentConfigMap { config_map }, hash.clone())))
+    }
+}
+
+impl Bridge {
+    /// Processes a report. Returns its effective configuration and whether the resource list in its health changed.
+    fn observe(&mut self, report: Option<&StatusReport<'_>>) -> (Option<Files>, bool) {
+        let Some(report) = report else { return (None, false) };
+        let listed = report.part(Part::Health).map(bridge::listed).filter(|listed| *listed != self.listed);
+        let is_relisted = listed.map(|listed| self.listed = listed).is_some();
+        let effective = report.part::<wire::EffectiveConfig>(Part::EffectiveConfig);
+        // A full state without it means that the Bridge cannot list its resources: ask again after a heartbeat.
+        self.asked &= effective.is_none() && report.raw(Part::Description).is_some();
+        (effective.map(|effective| effective.config_map.unwrap_or_default().config_map), is_relisted)
+    }
+}
+
+/// Returns why the agent cannot accept its desired or upcoming revision.
+fn refusal(agent: &LiveAgent, plan: &Plan, placed: &ConfigTracker) -> Option<String> {
+    let revision = match placed.lead() {
+        Desired::Waiting(id) => plan.assignment(id).and_then(Assignment::goal),
+        other => other.revision(),
+    };
+    let (known, is_bridge) = (plan.revision(revision?)?, placed.bridge.is_some());
+    let (is_described, capabilities) =
+        agent.read(|session| (session.part(Part::Description).is_some(), session.capabilities()));
+    if is_bridge && !capabilities.has(Bit::ReportsEffectiveConfig) {
+        let reason = "the Bridge does not report its resources, so an offer could delete them; enable its \
+                   ReportsEffectiveConfig capability";
+        return Some(reason.to_owned());
+    }
+    match &known.contents {
+        Some(contents) => contents.refusal(is_bridge).filter(|_| is_described),
+        None => is_bridge.then(|| "the revision's files cannot be read".to_owned()),
+    }
+}
+
+fn is_clearing(plan: &Plan, desired: Desired) -> bool {
+    let assignment = desired.assignment().and_then(|id| plan.assignment(id));
+    assignment.is_some_and(|one| one.state == AssignmentState::Clearing)
+}
+
+fn for_others(
+    agent: &LiveAgent,
+    plan: &Plan,
+    placed: &ConfigTracker,
+    wanted: Option<Arc<ConfigOffer>>,
+) -> Verdict {
+    agent.read(|session| {
+        let applied_hash = session.config_hash().unwrap_or_default();
+        let never_had_any = applied_hash.is_empty()
+            && session.is_complete()
+            && session.capabilities().has(Bit::ReportsRemoteConfig);
+        if never_had_any && !placed.was_offered && is_clearing(plan, placed.lead()) {
+            return Err(Withheld::Unneeded);
+        }
+        Ok(wanted.or_else(|| plan.stranded(session.uid(), applied_hash)))
+    })
+}
+
+/// Returns the change that operators requested on a Bridge. `applied_hash` is the hash that it reports, and `set` is
+/// what a rollback restores.
+fn change(
+    agent: &LiveAgent,
+    plan: &Plan,
+    (desired, wanted): (Desired, &ConfigOffer),
+    applied_hash: &[u8],
+    mut set: Files,
+) -> Change {
+    let contents = |id| plan.revision(id)?.contents.as_ref();
+    let delete = match desired {
+        Desired::Revision(_, id) => {
+            let offer = wire::AgentRemoteConfig::decode(wanted.encode()).unwrap_or_default();
+            set.extend(offer.config.unwrap_or_default().config_map);
+            contents(id).map(|contents| contents.deletions.clone())
+        }
+        // Only what this Bridge has from the assignment: one that connects later was in no plan.
+        Desired::Clear(id) if is_clearing(plan, desired) => plan
+            .given(id, agent.instance_uid())
+            .find(|id| plan.has_hash(*id, applied_hash))
+            .and_then(contents)
+            .map(|contents| contents.resources.clone()),
+        _ => None,
+    };
+    Change { set, delete: delete.unwrap_or_default() }
+}

@@ -1,0 +1,112 @@
+//! Operations on an assignment's connected agents: recomputing their offers and collecting their faults.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fleet_model::assignment::rollout::APPLY_TIMEOUT;
+use fleet_model::assignment::{FaultKind, Rollout};
+use fleet_model::{Assignment, Grant, Slot};
+use model::{AssignmentId, RevisionId};
+use opamp_proto::InstanceUid;
+use opamp_server::Server;
+use server_base::clock;
+
+use super::observed::Observed;
+use super::{Configs, Plan};
+use crate::opamp::{Endpoint, LiveAgent};
+
+impl Configs {
+    /// Re-evaluates every connected agent. Takes a few milliseconds per thousand agents.
+    pub(crate) async fn decide_all(server: &Server<Endpoint>) {
+        let configs = server.handler().configs.clone();
+        server.visit(live(server), move |agent| configs.decide(agent, None)).await;
+    }
+
+    /// Refreshes the agents controlled by an assignment whose matching has not changed.
+    pub(crate) async fn refresh_all(server: &Server<Endpoint>, id: AssignmentId) {
+        Self::refresh_some(server, live(server), id).await;
+    }
+
+    /// Like `refresh_all`, for the given agents.
+    pub(crate) async fn refresh_some(
+        server: &Server<Endpoint>,
+        agents: Vec<Arc<LiveAgent>>,
+        id: AssignmentId,
+    ) {
+        let configs = server.handler().configs.clone();
+        let slot = configs.plan().assignment(id).map(|one| one.slot);
+        match slot {
+            Some(Slot::Config | Slot::Layer(_)) | None => {
+                server.visit(agents, move |agent| configs.refresh(agent, id)).await
+            }
+            Some(_) => server.visit(agents, move |agent| configs.update_offers(agent, None, false)).await,
+        }
+    }
+
+    /// Returns a rollout's agents with open faults, from those released so far or from all agents in an immediate
+    /// rollout.
+    pub(crate) fn faulty(
+        &self,
+        server: &Server<Endpoint>,
+        plan: &Plan,
+        assignment: &Assignment,
+    ) -> Vec<InstanceUid> {
+        // Also forgive the agents whose silence or absence caused the pause, although the pause restarted their
+        // deadline.
+        let is_silence = assignment
+            .pause
+            .as_ref()
+            .is_some_and(|fault| matches!(fault.kind, FaultKind::NoAnswer | FaultKind::Left));
+        let now = clock::now().after(if is_silence { APPLY_TIMEOUT } else { Duration::ZERO });
+        let mut rollout = Rollout::new(assignment.batch_size, None);
+        if let Some(target) = assignment.target.filter(|target| assignment.settled == Some(*target)) {
+            self.observe_all(server, assignment, |uid, observed| {
+                immediate_grant(observed, assignment, target)
+                    .iter()
+                    .for_each(|grant| rollout.release(uid, grant));
+            });
+        }
+        let grants =
+            || plan.grants(assignment.id).filter(|(_, to)| assignment.target.is_some_and(|id| to.is_for(id)));
+        grants().for_each(|(uid, grant)| rollout.release(uid, grant));
+        // The gate recorded only the first agent that disconnected, but the operator has seen them all.
+        if assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::Disconnected) {
+            let disconnected =
+                grants().filter(|(uid, _)| self.observe(server, assignment, *uid, false).is_none());
+            disconnected.for_each(|(uid, _)| rollout.record(uid, FaultKind::Disconnected));
+        }
+        for uid in rollout.watched() {
+            if let Some(observed) = self.observe(server, assignment, uid, false)
+                && let Some(standing) = observed.standing()
+            {
+                rollout.update_status(uid, standing, observed.healthy);
+            }
+        }
+        rollout.ignore_failures(now)
+    }
+}
+
+/// Returns the implicit grant for an agent first seen during an immediate rollout.
+pub(crate) fn late_grant(revision: RevisionId, was_healthy: bool) -> Grant {
+    Grant::new(revision, 1, was_healthy, clock::now())
+}
+
+/// Returns an agent's implicit grant in an immediate rollout, or `None` if the rollout does not include it.
+pub(crate) fn immediate_grant(
+    observed: &Observed,
+    assignment: &Assignment,
+    target: RevisionId,
+) -> Option<Grant> {
+    let tracked = observed.tracked.as_ref()?;
+    let (placed, was_healthy) = (tracked.desired, tracked.was_healthy);
+    let is_targeted = placed.assignment() == Some(assignment.id) && placed.revision() == Some(target);
+    let is_capable = tracked.is_capable();
+    let at = assignment.updated_at;
+    (is_targeted && is_capable).then_some(Grant::new(target, 1, was_healthy, at))
+}
+
+pub(crate) fn live(server: &Server<Endpoint>) -> Vec<Arc<LiveAgent>> {
+    let mut agents = Vec::with_capacity(server.agents().len());
+    server.agents().for_each(|agent| agents.push(agent.clone()));
+    agents
+}

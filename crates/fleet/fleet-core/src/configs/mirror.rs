@@ -1,0 +1,270 @@
+//! The leader's copy of the agents on other servers, for assignments in progress. Before each iteration, the rollout
+//! task polls every server, which first applies the current plan and then replies with its changes. So no stage is
+//! picked from sessions that have not seen the previous one.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, PoisonError, RwLock};
+
+use fleet_model::{Assignment, AssignmentState, Slot};
+use model::{AssignmentId, UnixMillis};
+use opamp_proto::InstanceUid;
+use opamp_server::Server;
+use serde::{Deserialize, Serialize};
+use server_base::cluster::Member;
+use server_base::events::{EventId, HubEvent};
+use server_base::{clock, lock};
+
+use super::observed::Observed;
+use super::{AgentUpdate, AgentUpdates, Configs, FailureGroup, Plan};
+use crate::opamp::Endpoint;
+use crate::peers::{TIMEOUT, Uid, route};
+
+/// Maximum number of failure groups that a server reports.
+const FAILURE_GROUPS: usize = 10;
+
+type Agents = HashMap<(AssignmentId, InstanceUid), Observed>;
+
+/// An assignment's agent that disconnected gracefully, and when.
+pub(crate) type Departure = (AssignmentId, Uid, UnixMillis);
+
+/// A server's reply to the leader. The request carries the sequence number of the last reply that the leader received.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SyncReply {
+    sequence: u64,
+    /// Whether `changed` is a full snapshot, because the leader missed a reply.
+    is_full: bool,
+    changed: Vec<(AssignmentId, Uid, Option<Observed>)>,
+    news: Vec<(Uid, Slot, AgentUpdate)>,
+    #[serde(default)]
+    departures: Vec<Departure>,
+    /// The agents that consoles should fetch again; `None` for all.
+    touched: Option<Vec<Uid>>,
+    failures: Vec<(String, u64, Uid)>,
+}
+
+/// Leader state: the mirrored servers, by epoch.
+#[derive(Debug, Default)]
+pub(crate) struct Mirror(RwLock<HashMap<u64, Remote>>);
+
+#[derive(Debug, Default)]
+struct Remote {
+    sequence: u64,
+    agents: Agents,
+    failures: Vec<FailureGroup>,
+    is_unreachable: bool,
+}
+
+/// Follower state: changes waiting to be sent to the leader.
+#[derive(Debug, Default)]
+pub(crate) struct Relay {
+    pub(crate) updates: Mutex<AgentUpdates>,
+    /// Buffered until the rollout task collects them. Also used on the leader.
+    pub(crate) departures: Mutex<Vec<Departure>>,
+    sent: Mutex<Sent>,
+}
+
+#[derive(Debug, Default)]
+struct Sent {
+    sequence: u64,
+    agents: Agents,
+    /// The hub collects changes only while it has a listener.
+    events: Option<(tokio::sync::watch::Receiver<u64>, EventId)>,
+}
+
+/// Result of one sync round.
+#[derive(Debug, Default)]
+pub(crate) struct Synced {
+    /// Whether every server answered.
+    pub(crate) is_complete: bool,
+    /// Whether a server has left or joined. Agents are then moving between servers.
+    pub(crate) members_changed: bool,
+    pub(crate) updates: Vec<(InstanceUid, Slot, AgentUpdate)>,
+    pub(crate) departures: Vec<Departure>,
+}
+
+impl Mirror {
+    fn read(&self) -> std::sync::RwLockReadGuard<'_, HashMap<u64, Remote>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn get(&self, id: AssignmentId, uid: InstanceUid) -> Option<Observed> {
+        self.read()
+            .values()
+            .filter_map(|remote| remote.agents.get(&(id, uid)))
+            .max_by_key(|one| one.since)
+            .cloned()
+    }
+
+    pub(crate) fn for_each(&self, id: AssignmentId, mut visit: impl FnMut(InstanceUid, &Observed)) {
+        let servers = self.read();
+        let all = servers.values().flat_map(|remote| &remote.agents);
+        all.filter(|((assignment_id, _), _)| *assignment_id == id)
+            .for_each(|((_, uid), observed)| visit(*uid, observed));
+    }
+}
+
+impl Relay {
+    pub(super) fn clear(&self) {
+        *lock(&self.updates) = AgentUpdates::new();
+        *lock(&self.sent) = Sent::default();
+    }
+}
+
+impl Remote {
+    fn apply(&mut self, reply: SyncReply, plan: &Plan, updates: &mut Vec<(InstanceUid, Slot, AgentUpdate)>) {
+        self.sequence = reply.sequence;
+        self.is_unreachable = false;
+        let group =
+            |(reason, agents, example): (_, _, Uid)| FailureGroup { reason, agents, example: example.0 };
+        self.failures = reply.failures.into_iter().map(group).collect();
+        updates.extend(reply.news.into_iter().map(|(uid, slot, one)| (uid.0, slot, one)));
+        if reply.is_full {
+            self.agents.clear();
+        }
+        for (id, Uid(uid), observed) in reply.changed {
+            // The missed reply may have carried updates.
+            if reply.is_full
+                && let Some((assignment, observed)) = plan.assignment(id).zip(observed.as_ref())
+                && let Some(tracked) = &observed.tracked
+            {
+                updates.push((
+                    uid,
+                    assignment.slot,
+                    AgentUpdate::of(tracked, observed.healthy, false).with_fault(),
+                ));
+            }
+            match observed {
+                Some(observed) => self.agents.insert((id, uid), observed),
+                None => self.agents.remove(&(id, uid)),
+            };
+        }
+        if self.agents.is_empty() {
+            self.agents.shrink_to_fit();
+        }
+    }
+}
+
+const fn is_in_progress(assignment: &Assignment) -> bool {
+    use AssignmentState::{Clearing, Paused, Rolling, RollingBack};
+    matches!(assignment.state, Rolling | Paused | RollingBack | Clearing)
+}
+
+impl Configs {
+    /// Updates the mirror. The caller holds the change lock.
+    pub(crate) async fn sync(&self) -> Synced {
+        let (peers, plan) = (self.peers.cluster.peers(), self.plan());
+        let is_published = peers.is_empty() || self.peers.flush().await.is_ok();
+        let call_peer = |peer: &Member| {
+            let (peer, sequence) =
+                (peer.clone(), self.mirror.read().get(&peer.epoch).map_or(0, |one| one.sequence));
+            async move { self.peers.cluster.call::<SyncReply>(&peer, route::SYNC, &sequence, TIMEOUT).await }
+        };
+        let replies = futures_util::future::join_all(peers.iter().map(call_peer)).await;
+        let mut servers = self.mirror.0.write().unwrap_or_else(PoisonError::into_inner);
+        let known = servers.len();
+        servers.retain(|epoch, _| peers.iter().any(|peer| peer.epoch == *epoch));
+        let mut synced = Synced {
+            is_complete: is_published,
+            members_changed: servers.len() < known.max(peers.len()),
+            updates: Vec::new(),
+            departures: std::mem::take(&mut *lock(&self.relay.departures)),
+        };
+        for (peer, reply) in peers.iter().zip(replies) {
+            let remote = servers.entry(peer.epoch).or_default();
+            match reply {
+                Ok(mut reply) => {
+                    match reply.touched.take() {
+                        Some(uids) => self.hub.changed(uids.into_iter().map(|uid| uid.0)),
+                        None => self.hub.all_changed(),
+                    }
+                    synced.departures.append(&mut reply.departures);
+                    remote.apply(reply, &plan, &mut synced.updates);
+                }
+                Err(error) => {
+                    synced.is_complete = false;
+                    if !std::mem::replace(&mut remote.is_unreachable, true) {
+                        tracing::warn!("{error}; rollouts wait until it answers or is evicted");
+                    }
+                }
+            }
+        }
+        synced
+    }
+
+    /// Builds the reply to the leader. Scans all agents while an assignment is in progress.
+    pub(crate) fn report(&self, server: &Server<Endpoint>, after: u64) -> SyncReply {
+        let (plan, mut sent) = (self.plan(), lock(&self.relay.sent));
+        let is_full = after == 0 || after != sent.sequence;
+        sent.sequence += 1;
+        // Take the updates first, so that the observations are not older than they are.
+        let updates = std::mem::take(&mut *lock(&self.relay.updates));
+        let updates = updates.into_iter().map(|((uid, slot), one)| (Uid(uid), slot, one)).collect();
+        let mut before = std::mem::take(&mut sent.agents);
+        let mut changed = Vec::new();
+        for assignment in plan.assignments().iter().filter(|one| is_in_progress(one)) {
+            server.agents().for_each(|agent| {
+                let (id, uid) = (assignment.id, agent.instance_uid());
+                let mut now = self.observe_local(agent, assignment.slot, true);
+                let desired = now.tracked.as_ref().map(|tracked| tracked.desired);
+                if desired.and_then(|it| it.assignment()) != Some(id) && plan.grant(id, uid).is_none() {
+                    return;
+                }
+                now.collects = now.collects.filter(|_| {
+                    desired.and_then(|it| it.revision()) == assignment.target || plan.grant(id, uid).is_some()
+                });
+                now.latest = self.telemetry.read(uid, |window| window.samples().last().copied()).flatten();
+                if before.remove(&(id, uid)).as_ref() != Some(&now) || is_full {
+                    changed.push((id, Uid(uid), Some(self.with_samples(uid, now.clone()))));
+                }
+                sent.agents.insert((id, uid), now);
+            });
+        }
+        changed.extend(before.into_keys().map(|(id, uid)| (id, Uid(uid), None)));
+        let groups = self.failures.groups(clock::now(), FAILURE_GROUPS).into_iter();
+        let failures = groups.map(|group| (group.reason, group.agents, Uid(group.example))).collect();
+        let touched = self.touched(&mut sent).filter(|_| !is_full);
+        let departures = std::mem::take(&mut *lock(&self.relay.departures));
+        SyncReply { sequence: sent.sequence, is_full, changed, news: updates, departures, touched, failures }
+    }
+
+    fn touched(&self, sent: &mut Sent) -> Option<Vec<Uid>> {
+        let (_, position) = sent.events.get_or_insert_with(|| self.hub.subscribe());
+        let mut touched = Some(Vec::new());
+        while let Some(next) = self.hub.next(*position) {
+            let (HubEvent::Agents(id, _)
+            | HubEvent::Assignments(id, _)
+            | HubEvent::Named(id, ..)
+            | HubEvent::Reset(id)) = &next;
+            *position = *id;
+            match (&next, &mut touched) {
+                (HubEvent::Agents(_, uids), Some(all)) => all.extend(uids.iter().copied().map(Uid)),
+                (HubEvent::Reset(_), _) => touched = None,
+                _ => {}
+            }
+        }
+        touched
+    }
+
+    /// Buffers an update for the leader while a rollout is running.
+    pub(super) fn relay(&self, key: (InstanceUid, Slot), updates: &AgentUpdate) {
+        let is_rolling = |one: &Assignment| one.state == AssignmentState::Rolling && one.slot == key.1;
+        if !self.leading.load(Ordering::Acquire) && self.plan().assignments().iter().any(is_rolling) {
+            super::merge(&mut lock(&self.relay.updates), key, updates.clone());
+        }
+    }
+
+    /// The most frequent reasons for recent failures on all servers.
+    pub fn failure_groups(&self) -> Vec<FailureGroup> {
+        let mut groups = self.failures.groups(clock::now(), FAILURE_GROUPS);
+        for other in self.mirror.read().values().flat_map(|remote| &remote.failures) {
+            match groups.iter_mut().find(|group| group.reason == other.reason) {
+                Some(group) => group.agents += other.agents,
+                None => groups.push(other.clone()),
+            }
+        }
+        groups.sort_by_key(|group| std::cmp::Reverse(group.agents));
+        groups.truncate(FAILURE_GROUPS);
+        groups
+    }
+}

@@ -1,0 +1,109 @@
+//! A rollout's view of a connected agent, read from its local session or from the mirror of another server.
+
+use std::time::Duration;
+
+use fleet_model::assignment::ApplyStatus;
+use fleet_model::assignment::delivery::Sample;
+use fleet_model::assignment::rollout::Incarnation;
+use fleet_model::{Assignment, Slot};
+use model::UnixMillis;
+use opamp_proto::{InstanceUid, Part};
+use opamp_server::Server;
+use serde::{Deserialize, Serialize};
+
+use super::Configs;
+use crate::opamp::{Endpoint, LiveAgent};
+use crate::plan::tracked::Tracked;
+
+/// One agent in one slot.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Observed {
+    pub(crate) tracked: Option<Tracked>,
+    pub(crate) healthy: Option<bool>,
+    /// The set of its unhealthy components; `None` if it reports no components.
+    pub(crate) components: Option<u64>,
+    pub(crate) silent: bool,
+    /// The usual time between its polls.
+    pub(crate) gap: Option<Duration>,
+    started: u64,
+    /// Start of the session. If an agent has two sessions, the later one wins.
+    pub(crate) since: UnixMillis,
+    session: u64,
+    /// Whether its own metrics are collected. `None` if not requested, or if it has not described itself yet.
+    pub(crate) collects: Option<bool>,
+    pub(crate) samples: Vec<Sample>,
+    /// Its latest sample; set only in a mirror.
+    pub(crate) latest: Option<Sample>,
+}
+
+impl Observed {
+    pub(crate) fn standing(&self) -> Option<ApplyStatus> {
+        self.tracked.as_ref()?.standing
+    }
+
+    pub(crate) const fn incarnation(&self) -> Incarnation {
+        // Session numbers repeat between servers.
+        Incarnation { started: self.started, session: self.session ^ (self.since.0.cast_unsigned() << 20) }
+    }
+}
+
+impl Configs {
+    /// Observes a local agent, without its samples. `measured` is whether a telemetry gate checks it.
+    pub(super) fn observe_local(&self, agent: &LiveAgent, slot: Slot, measured: bool) -> Observed {
+        let data = agent.data();
+        let gap = data.cadence().gap.estimate();
+        // Until a reconnected agent has described itself, it has no assignments.
+        let measured = measured && agent.read(|session| session.part(Part::Description).is_some());
+        Observed {
+            tracked: self.tracked(agent, slot),
+            healthy: data.health(),
+            components: data.unhealthy_components(),
+            silent: data.is_silent(),
+            gap,
+            started: data.started(),
+            since: data.since(),
+            session: data.session(),
+            collects: measured.then(|| self.collects_metrics_of(agent)),
+            samples: Vec::new(),
+            latest: None,
+        }
+    }
+
+    /// Adds the samples of an agent on this server, if they are collected.
+    pub(super) fn with_samples(&self, uid: InstanceUid, mut observed: Observed) -> Observed {
+        if observed.collects == Some(true) {
+            observed.samples =
+                self.telemetry.read(uid, |window| window.samples().to_vec()).unwrap_or_default();
+        }
+        observed
+    }
+
+    /// An agent on any server; `None` if it is not connected.
+    pub(crate) fn observe(
+        &self,
+        server: &Server<Endpoint>,
+        assignment: &Assignment,
+        uid: InstanceUid,
+        measured: bool,
+    ) -> Option<Observed> {
+        let local = server
+            .agents()
+            .get(uid)
+            .map(|agent| self.with_samples(uid, self.observe_local(&agent, assignment.slot, measured)));
+        local.into_iter().chain(self.mirror.get(assignment.id, uid)).max_by_key(|one| one.since)
+    }
+
+    /// Visits all local agents, and the assignment's agents on other servers. An agent that has just moved may be
+    /// visited twice.
+    pub(crate) fn observe_all(
+        &self,
+        server: &Server<Endpoint>,
+        assignment: &Assignment,
+        mut visit: impl FnMut(InstanceUid, &Observed),
+    ) {
+        server.agents().for_each(|agent| {
+            visit(agent.instance_uid(), &self.observe_local(agent, assignment.slot, false))
+        });
+        self.mirror.for_each(assignment.id, visit);
+    }
+}

@@ -1,0 +1,192 @@
+//! Package and connection settings offers for one live agent: the winning assignment of each slot, the session's offers
+//! and the agent's progress. `decide` does the same for the configuration, and the rollout task sees both as `Tracked`.
+
+mod connection;
+mod packages;
+mod shared;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fleet_model::assignment::{ApplyStatus, SlotContent};
+use fleet_model::{ConfigState, Slot};
+use model::{AssignmentId, RevisionId};
+use opamp_proto::Part;
+use opamp_proto::server::{ConnectionOffer, PackagesOffer};
+use opamp_proto::wire::AgentCapabilities as Bit;
+use opamp_server::StatusReport;
+
+use super::{AgentUpdate, ConfigTracker, Configs, Plan};
+use crate::opamp::{LiveAgent, OfferedCredential};
+use crate::plan::tracked::{Outcome, Tracked};
+
+/// Offer state of an agent that has such an assignment or a credential, or that reported a status for either.
+#[derive(Debug, Default)]
+pub(crate) struct Offers {
+    slots: Vec<Assigned>,
+    /// Whether the assignments have been matched in this session.
+    matched: bool,
+    settings: connection::Status,
+    packages: packages::Statuses,
+    pub(crate) credential: Option<Arc<OfferedCredential>>,
+}
+
+/// A slot that an assignment has won.
+#[derive(Debug)]
+struct Assigned {
+    slot: Slot,
+    winner: AssignmentId,
+    tracked: Tracked,
+}
+
+/// State shared by the offers to all agents.
+#[derive(Debug, Default)]
+pub(super) struct Common {
+    /// Whether the server's public address uses TLS.
+    tls: bool,
+    server_ca: Option<String>,
+    connections: shared::Shared<ConnectionOffer>,
+    packages: shared::Shared<PackagesOffer>,
+}
+
+impl Common {
+    pub(super) fn new(tls: bool, server_ca: Option<String>) -> Self {
+        Self { tls, server_ca, ..Self::default() }
+    }
+}
+
+impl Offers {
+    /// Finds the winning assignment of each slot. Returns the slots whose stored state may be stale.
+    fn rematch(&mut self, agent: &LiveAgent, plan: &Plan) -> Vec<Slot> {
+        let placed = agent.data().config_tracker();
+        let attributes =
+            agent.read(|session| placed.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session));
+        drop(placed);
+        self.packages.set_platform(&attributes);
+        let (mut before, mut lost) = (std::mem::take(&mut self.slots), Vec::new());
+        for &slot in plan.offer_slots() {
+            let known =
+                before.iter().position(|one| one.slot == slot).map(|at| before.swap_remove(at).tracked);
+            match plan.winner(slot, agent.instance_uid(), &attributes).filter(|_| agent.data().is_approved())
+            {
+                Some(winner) => {
+                    self.slots.push(Assigned { slot, winner, tracked: known.unwrap_or(Tracked::UNMANAGED) })
+                }
+                None if known.is_some() || !self.matched => lost.push(slot),
+                None => {}
+            }
+        }
+        self.slots.shrink_to_fit();
+        self.matched = true;
+        lost
+    }
+}
+
+impl Configs {
+    /// Applies a report's statuses and updates the agent's offers. Set `rematch` if selectors may match differently.
+    /// The plan is read under the agent's lock, so an older plan never overwrites a newer one.
+    pub(super) fn update_offers(&self, agent: &LiveAgent, report: Option<&StatusReport<'_>>, rematch: bool) {
+        let changed = |part| report.filter(|report| report.changed().contains(part))?.raw(part);
+        let (settings, packages) = (changed(Part::ConnectionSettingsStatus), changed(Part::PackageStatuses));
+        let mut guard = agent.data().offers();
+        let is_idle = guard.is_none() && settings.is_none() && packages.is_none();
+        if is_idle && !(rematch && self.plan().has_offers()) {
+            return;
+        }
+        let (offers, plan) = (&mut **guard.get_or_insert_default(), self.plan());
+        if let Some(status) = settings {
+            offers.settings = connection::Status::decode(status, &plan);
+        }
+        if let Some(statuses) = packages {
+            offers.packages.update(statuses, agent, &plan);
+        }
+        // Without its attributes an agent would be offered a set that lacks most of its packages.
+        if agent.read(|session| session.part(Part::Description).is_none()) {
+            return;
+        }
+        if rematch || !offers.matched {
+            for slot in offers.rematch(agent, &plan) {
+                self.notify(agent, slot, &Tracked::UNMANAGED, false);
+            }
+        }
+        for Assigned { slot, winner, tracked } in &mut offers.slots {
+            let before = tracked.clone();
+            tracked.desired = plan.desired(*slot, agent.instance_uid(), Some(*winner));
+            if tracked.desired != before.desired {
+                tracked.was_healthy = agent.data().health() != Some(false);
+            }
+            let capabilities = agent.read(|session| session.capabilities());
+            let goal = plan.assignment(*winner).and_then(fleet_model::Assignment::goal);
+            tracked.record(match *slot {
+                slot if !slot.accepted_by(capabilities) => {
+                    Outcome::Incapable(slot.unsupported_message().into())
+                }
+                Slot::Package(_) => offers.packages.outcome(&plan, tracked.desired, goal, capabilities),
+                slot => offers.settings.outcome(&plan, slot, (tracked.desired, goal), capabilities),
+            });
+            if *tracked != before || changed(Part::Health).is_some() {
+                self.notify(agent, *slot, tracked, tracked.place != before.place);
+            }
+        }
+        connection::offer(agent, offers, &plan, &self.offers);
+        packages::offer(agent, offers, &plan, &self.offers);
+    }
+
+    fn notify(&self, agent: &LiveAgent, slot: Slot, tracked: &Tracked, moved: bool) {
+        let progressed = moved && tracked.standing == Some(ApplyStatus::Applying);
+        self.record_update(
+            (agent.instance_uid(), slot),
+            AgentUpdate::of(tracked, agent.data().health(), progressed),
+        );
+    }
+
+    /// The heartbeat interval that the agent was assigned and has applied.
+    pub(crate) fn heartbeat_interval(&self, agent: &LiveAgent) -> Option<Duration> {
+        let tracked =
+            self.tracked(agent, Slot::Opamp).filter(|one| one.place.state == ConfigState::InSync)?;
+        let seconds = self.plan().profile(tracked.desired)?.heartbeat_seconds();
+        let reports = agent.read(|session| session.capabilities().has(Bit::ReportsHeartbeat));
+        (reports && seconds > 0).then(|| Duration::from_secs(seconds))
+    }
+
+    /// An agent's state in a slot; `None` if no assignment or override concerns it.
+    pub(crate) fn tracked(&self, agent: &LiveAgent, slot: Slot) -> Option<Tracked> {
+        if !slot.is_config() {
+            let offers = agent.data().offers();
+            return offers.as_ref()?.slots.iter().find(|one| one.slot == slot).map(|one| one.tracked.clone());
+        }
+        let guard = agent.data().config_tracker();
+        let placed = guard.as_ref()?;
+        if slot.is_layer() {
+            let plan = self.plan();
+            return agent.read(|session| placed.layers(&plan, session, Some(slot))).pop();
+        }
+        let standing = agent.read(|session| placed.standing(session));
+        Some(Tracked {
+            desired: placed.desired,
+            place: placed.place.clone(),
+            standing,
+            was_healthy: placed.was_healthy,
+        })
+    }
+}
+
+/// If the agent failed to install this version for this assignment, clears the failure and resends the offer.
+pub(crate) fn retry_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId, revision: RevisionId) -> bool {
+    let mut guard = agent.data().offers();
+    let offers = guard.as_mut().filter(|offers| offers.slots.iter().any(|one| one.winner == id));
+    let failed = offers.is_some_and(|offers| offers.packages.forget_failure(plan, revision));
+    if failed {
+        agent.retry_packages();
+    }
+    failed
+}
+
+/// The version of an assignment's package that the agent has installed.
+pub(crate) fn installed_package(agent: &LiveAgent, plan: &Plan, id: AssignmentId) -> SlotContent {
+    agent
+        .data()
+        .offers()
+        .as_ref()
+        .map_or(SlotContent::Unknown, |offers| offers.packages.installed_version(plan, id))
+}

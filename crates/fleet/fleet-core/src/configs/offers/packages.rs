@@ -1,0 +1,219 @@
+//! The set of packages that one agent is offered, and what its statuses say about each.
+
+use std::collections::BTreeMap;
+
+use fleet_model::Slot;
+use fleet_model::assignment::slot::PACKAGE_PREFIX;
+use fleet_model::assignment::{Desired, SlotContent};
+use model::{AssignmentId, Attributes, RevisionId};
+use opamp_proto::AgentCapabilities;
+use opamp_proto::server::PackagesOffer;
+use opamp_proto::wire::{self, AgentCapabilities as Bit, Message, PackageStatusEnum as Status};
+use opamp_server::Transport;
+
+use super::{Common, Offers, Outcome};
+use crate::configs::Plan;
+use crate::configs::config_tracker::sanitize_text;
+use crate::opamp::LiveAgent;
+use crate::plan::catalogue::platform;
+
+/// Maximum number of package statuses stored per agent.
+const MAX_STATUSES: usize = 1024;
+/// Longer than any package name or version that the server accepts.
+const MAX_NAME: usize = 128;
+
+type Hash = Option<[u8; 32]>;
+
+/// An agent's platform and its last PackageStatuses.
+#[derive(Debug, Default)]
+pub(super) struct Statuses {
+    platform: Box<str>,
+    /// `None` before the first report of this session.
+    packages: Option<Box<[Reported]>>,
+    /// The error with which the agent rejected the whole current offer.
+    refusal: Option<Box<str>>,
+}
+
+#[derive(Debug)]
+struct Reported {
+    name: Box<str>,
+    version: Box<str>,
+    installed: Hash,
+    offered: Hash,
+    /// The installation status of `offered`.
+    outcome: Outcome,
+}
+
+impl Statuses {
+    pub(super) fn set_platform(&mut self, attributes: &Attributes) {
+        let [os, arch] = ["os.type", "host.arch"].map(|key| {
+            attributes.text(key).filter(|text| text.len() <= 32).unwrap_or_else(|| "unknown".into())
+        });
+        self.platform = platform(&os, &arch).into();
+    }
+
+    pub(super) fn update(&mut self, encoded: &[u8], agent: &LiveAgent, plan: &Plan) {
+        let statuses = wire::PackageStatuses::decode(encoded).unwrap_or_default();
+        let clean = |text: &str| sanitize_text(&plan.secrets.scrubber.text(text));
+        let packages = statuses.packages.iter().take(MAX_STATUSES).map(|(name, package)| Reported {
+            name: name.chars().take(MAX_NAME).collect(),
+            version: package.agent_has_version.chars().take(MAX_NAME).collect(),
+            installed: package.agent_has_hash[..].try_into().ok(),
+            offered: package.server_offered_hash[..].try_into().ok(),
+            outcome: match (package.status(), &package.download_details) {
+                (Status::Installed, _) if package.agent_has_hash.is_empty() => Outcome::Applied,
+                (Status::Installed, _) => Outcome::Offered,
+                (Status::InstallFailed, _) => Outcome::Failed(clean(&package.error_message)),
+                (Status::Downloading, Some(details)) => Outcome::Applying(format!(
+                    "downloading, {:.0}%",
+                    details.download_percent.clamp(0.0, 100.0)
+                )),
+                _ => Outcome::Applying(String::new()),
+            },
+        });
+        let is_first = self.packages.replace(packages.collect()).is_none();
+        let (is_current, was_never_sent) = agent.read(|session| match session.offered_packages() {
+            Some((offer, state)) => (
+                *offer.hash() == statuses.server_provided_all_packages_hash,
+                state == opamp_proto::server::OfferState::Settled { times: 0 },
+            ),
+            None => (false, true),
+        });
+        let refused = !statuses.error_message.is_empty();
+        self.refusal = (refused && is_current).then(|| clean(&statuses.error_message).into());
+        // An agent that restarted during an installation has acknowledged the offer, but may no longer have it.
+        if is_first
+            && was_never_sent
+            && (refused || self.iter().any(|one| matches!(one.outcome, Outcome::Applying(_))))
+        {
+            agent.retry_packages();
+        }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &Reported> {
+        self.packages.iter().flatten()
+    }
+
+    /// The installed packages that came from an offer, as entries that leave them unchanged. Agents compare the hash
+    /// first, so a version that was deleted from the server needs no file.
+    fn installed(&self, plan: &Plan, endpoint: &str) -> BTreeMap<String, wire::PackageAvailable> {
+        let entry = |one: &Reported| {
+            let hash = one.installed?;
+            let known = plan.catalogue.by_hash(&hash).map(|build| build.available(endpoint, false));
+            let deleted = one.offered.map(|_| wire::PackageAvailable {
+                version: one.version.to_string(),
+                hash: hash.to_vec().into(),
+                ..Default::default()
+            });
+            Some((one.name.to_string(), known.or(deleted)?))
+        };
+        self.iter().filter_map(entry).collect()
+    }
+
+    /// The state of one package. `goal` is the version that its assignment rolls out.
+    pub(super) fn outcome(
+        &self,
+        plan: &Plan,
+        desired: Desired,
+        goal: Option<RevisionId>,
+        capabilities: AgentCapabilities,
+    ) -> Outcome {
+        if let Desired::Clear(id) = desired {
+            let remains =
+                self.iter().any(|one| one.installed.is_some() && Some(&*one.name) == package_name(plan, id));
+            return if remains { Outcome::Offered } else { Outcome::Applied };
+        }
+        let build = |revision: Option<RevisionId>| plan.catalogue.build(revision?, &self.platform);
+        if build(goal).is_none() {
+            return Outcome::Incapable(sanitize_text(&format!("no build for {}", self.platform)));
+        }
+        let Some(hash) = build(desired.revision()).map(|build| Some(build.hash)) else {
+            return Outcome::Unreleased;
+        };
+        if !capabilities.has(Bit::ReportsPackageStatuses) {
+            return Outcome::Unreported;
+        }
+        // After a rollback, opamp-go keeps reporting the failure of the newer version beside the hash that it has.
+        if self.iter().any(|one| one.installed == hash) {
+            return Outcome::Applied;
+        }
+        match (self.iter().find(|one| one.offered == hash), &self.refusal) {
+            (Some(one), _) => one.outcome.clone(),
+            (None, Some(error)) => Outcome::Failed(error.to_string()),
+            (None, None) => Outcome::Offered,
+        }
+    }
+
+    /// The version of an assignment's package that the agent has installed.
+    pub(super) fn installed_version(&self, plan: &Plan, id: AssignmentId) -> SlotContent {
+        let status = self.iter().find(|one| Some(&*one.name) == package_name(plan, id));
+        match status.filter(|one| one.installed.is_some() || !one.version.is_empty()) {
+            Some(one) => {
+                let build = one.installed.and_then(|hash| plan.catalogue.by_hash(&hash));
+                build.map_or(SlotContent::Unknown, |build| SlotContent::Revision(build.row.revision))
+            }
+            // An agent need not report the executable that it was installed with.
+            None if plan
+                .assignment(id)
+                .and_then(fleet_model::Assignment::goal)
+                .and_then(|goal| plan.catalogue.build(goal, &self.platform))
+                .is_some_and(|build| build.row.file.addon) =>
+            {
+                SlotContent::Empty
+            }
+            None => SlotContent::Unknown,
+        }
+    }
+
+    /// Clears a failure to install this version. Returns whether there was one.
+    pub(super) fn forget_failure(&mut self, plan: &Plan, revision: RevisionId) -> bool {
+        let Some(build) = plan.catalogue.build(revision, &self.platform) else { return false };
+        let mut failed = self.refusal.take().is_some();
+        for one in self.packages.iter_mut().flatten() {
+            if one.offered == Some(build.hash) && matches!(one.outcome, Outcome::Failed(_)) {
+                one.outcome = Outcome::Offered;
+                failed = true;
+            }
+        }
+        failed
+    }
+}
+
+/// Gives the session the agent's set of packages.
+pub(super) fn offer(agent: &LiveAgent, offers: &Offers, plan: &Plan, common: &Common) {
+    let offer = compose(agent, offers, plan, common.tls).map(PackagesOffer::new);
+    if agent.read(|session| session.offered_packages().map(|(offer, _)| offer) != offer.as_ref()) {
+        agent.offer_packages(offer.map(|offer| common.packages.intern(offer)));
+    }
+}
+
+/// The packages to offer; `None` if no assignment has released or cleared anything.
+fn compose(
+    agent: &LiveAgent,
+    offers: &Offers,
+    plan: &Plan,
+    tls: bool,
+) -> Option<BTreeMap<String, wire::PackageAvailable>> {
+    let mut slots = offers.slots.iter().filter(|one| matches!(one.slot, Slot::Package(_))).peekable();
+    slots.peek()?;
+    let endpoint = agent.principal().origin.endpoint(Transport::Http, tls);
+    // Agents delete what an offer omits, so a package stays in it until an assignment replaces or clears it.
+    let (mut packages, mut managed) = (offers.packages.installed(plan, &endpoint), false);
+    for desired in slots.map(|one| one.tracked.desired) {
+        let build =
+            desired.revision().and_then(|revision| plan.catalogue.build(revision, &offers.packages.platform));
+        match (build, desired) {
+            (Some(build), _) => {
+                packages.insert(build.row.file.name.clone(), build.available(&endpoint, true))
+            }
+            (None, Desired::Clear(id)) => packages.remove(package_name(plan, id)?),
+            (None, _) => continue,
+        };
+        managed = true;
+    }
+    managed.then_some(packages)
+}
+
+fn package_name(plan: &Plan, assignment: AssignmentId) -> Option<&str> {
+    plan.revision(plan.assignment(assignment)?.goal()?)?.config.strip_prefix(PACKAGE_PREFIX)
+}

@@ -1,0 +1,148 @@
+//! Receives agents' own metrics over OTLP/HTTP on the OpAMP port. Each agent is offered its own credential, which is
+//! valid only for its own metrics and only while it is connected and assigned such a profile. Muster's supervisor needs
+//! no profile: it relays the same exports as custom messages.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use fleet_model::Slot;
+use http::{HeaderMap, StatusCode, header};
+use model::TokenHash;
+use opamp_proto::{InstanceUid, wire};
+use opamp_server::{Server, Transport, UploadRefusal, UploadSink};
+use server_base::clock;
+
+use super::{Configs, Plan};
+use crate::opamp::{Endpoint, LiveAgent};
+use crate::peers::{SHORT_TIMEOUT, Uid, route};
+use crate::runtime::OPAMP_PATH;
+use crate::telemetry::otlp::Report;
+
+/// Below the OpAMP path, so that a proxy that forwards one forwards both.
+const PATH: &str = "/metrics";
+/// Maximum uncompressed export size.
+const MAX_EXPORT: usize = 1 << 20;
+/// Maximum number of exports in flight to other servers.
+pub(super) const MAX_FORWARDED: usize = 256;
+/// Minimum interval between an agent's exports.
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Serves the endpoint on the server's listeners.
+pub(crate) fn mount(server: &Server<Endpoint>) {
+    server.set_upload(format!("{OPAMP_PATH}{PATH}"), MAX_EXPORT, accept);
+}
+
+fn authorization(plan: &Plan, uid: InstanceUid) -> String {
+    format!("Bearer {uid}.{}", hex::encode(plan.secrets.sealer.fingerprint("own-metrics", uid.as_bytes())))
+}
+
+/// The settings that point an agent at this server.
+pub(super) fn destination(
+    agent: &LiveAgent,
+    plan: &Plan,
+    tls: bool,
+    server_ca: Option<&str>,
+) -> wire::TelemetryConnectionSettings {
+    let origin = &agent.principal().origin;
+    let header =
+        wire::Header { key: "Authorization".into(), value: authorization(plan, agent.instance_uid()) };
+    wire::TelemetryConnectionSettings {
+        destination_endpoint: origin.endpoint(Transport::Http, tls) + PATH,
+        headers: Some(wire::Headers { headers: vec![header] }),
+        tls: server_ca
+            .filter(|_| tls && !origin.forwarded_tls)
+            .map(|pem| wire::TlsConnectionSettings { ca_pem_contents: pem.to_owned(), ..Default::default() }),
+        ..Default::default()
+    }
+}
+
+impl Configs {
+    /// Whether an agent's metrics reach this server, directly or relayed.
+    pub(super) fn collects_metrics_of(&self, agent: &LiveAgent) -> bool {
+        agent.data().relays_metrics.load(Ordering::Relaxed) || self.offers_endpoint_to(agent)
+    }
+
+    /// Records an export relayed by an agent's supervisor, unless the agent also sends it directly.
+    pub(crate) fn relayed_metrics(&self, agent: &LiveAgent, export: &[u8]) {
+        if agent.data().is_approved() && export.len() <= MAX_EXPORT && !self.offers_endpoint_to(agent) {
+            let _ = record(self, agent.instance_uid(), export);
+        }
+    }
+
+    /// Whether an agent is asked to send its metrics to this server.
+    fn offers_endpoint_to(&self, agent: &LiveAgent) -> bool {
+        let desired = self.tracked(agent, Slot::Telemetry).map(|tracked| tracked.desired);
+        desired.is_some_and(|desired| self.plan().profile(desired).is_some_and(|one| one.metrics_to_server))
+    }
+}
+
+fn authenticate(server: &Server<Endpoint>, headers: &HeaderMap) -> Option<InstanceUid> {
+    let configs = &server.handler().configs;
+    let presented = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let uid = presented.strip_prefix("Bearer ")?.split_once('.')?.0.parse().ok()?;
+    // Comparing hashes reveals nothing about the credential through timing.
+    let is_valid = TokenHash::of(presented) == TokenHash::of(&authorization(&configs.plan(), uid));
+    // In a cluster, the server that holds the agent decides.
+    let collects = server
+        .agents()
+        .get(uid)
+        .map_or(configs.peers.cluster.is_shared(), |it| configs.offers_endpoint_to(&it));
+    (is_valid && collects).then_some(uid)
+}
+
+fn accept(server: &Server<Endpoint>, headers: &HeaderMap) -> Result<UploadSink, UploadRefusal> {
+    let unauthorized =
+        "send the headers from the own_metrics offer; they are valid while the agent is connected";
+    let uid = authenticate(server, headers).ok_or((StatusCode::UNAUTHORIZED, unauthorized))?;
+    if !headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/x-protobuf"))
+    {
+        return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, "the Content-Type must be application/x-protobuf"));
+    }
+    let server = server.clone();
+    Ok(Box::new(move |body| match server.agents().get(uid) {
+        None if server.handler().peers.cluster.is_shared() => forward(server, uid, &body),
+        _ => record(&server.handler().configs, uid, &body),
+    }))
+}
+
+fn record(configs: &Configs, uid: InstanceUid, body: &[u8]) -> Result<(), UploadRefusal> {
+    let (telemetry, now) = (&configs.telemetry, clock::now());
+    // Dropped without an error, which would only cause a retry. The next export has the same counters.
+    if telemetry
+        .read(uid, |window| window.at())
+        .flatten()
+        .is_some_and(|at| at <= now && now.since(at) < MIN_INTERVAL)
+    {
+        return Ok(());
+    }
+    let report = Report::decode(body).ok_or((StatusCode::BAD_REQUEST, "invalid OTLP metrics export"))?;
+    telemetry.record(uid, report, now);
+    Ok(())
+}
+
+/// Passes an export to the agent's server in the background. Counters are cumulative, so a lost one costs nothing.
+fn forward(server: Server<Endpoint>, uid: InstanceUid, body: &[u8]) -> Result<(), UploadRefusal> {
+    let permit = server.handler().configs.forwarded_exports.clone().try_acquire_owned();
+    let permit =
+        permit.map_err(|_| (StatusCode::SERVICE_UNAVAILABLE, "too many exports are being forwarded"))?;
+    let argument = (Uid(uid), BASE64_STANDARD.encode(body));
+    tokio::spawn(async move {
+        let (_permit, cluster) = (permit, &server.handler().peers.cluster);
+        let epoch = server.handler().store.agent_owners(vec![uid]).await.ok().and_then(|mut it| it.pop()?);
+        if let Some(owner) = cluster.peers().into_iter().find(|peer| Some(peer.epoch) == epoch) {
+            let _ = cluster.call::<()>(&owner, route::METRICS, &argument, SHORT_TIMEOUT).await;
+        }
+    });
+    Ok(())
+}
+
+/// Records a base64-encoded export that another server has authenticated.
+pub(crate) fn forwarded(server: &Server<Endpoint>, Uid(uid): Uid, body: String) {
+    let configs = &server.handler().configs;
+    if server.agents().get(uid).is_some_and(|agent| configs.offers_endpoint_to(&agent)) {
+        let _ = record(configs, uid, &BASE64_STANDARD.decode(body).unwrap_or_default());
+    }
+}

@@ -1,0 +1,135 @@
+//! The secrets that configurations reference: decrypted once, held in the plan and substituted into offers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use agent_config::layers::{Values, needs_rendering};
+use agent_config::secret::references;
+use agent_config::secret::template::{Reference, Template};
+use agent_config::{ConfigFiles, Problem};
+use fleet_store::ConfigSecret;
+use model::RevisionId;
+use opamp_server::Server;
+use serde_json::json;
+use store::{AuditEntry, StoreError};
+use zeroize::Zeroizing;
+
+use super::error::ChangeError;
+use super::{Configs, Plan, to_config_files};
+use crate::opamp::Endpoint;
+
+impl Configs {
+    /// Sets a secret, and offers the new value to all agents that use it. Setting the same value changes nothing.
+    pub async fn set_secret(
+        &self,
+        server: &Server<Endpoint>,
+        name: String,
+        value: Zeroizing<String>,
+        audit: AuditEntry,
+    ) -> Result<ConfigSecret, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let old = &plan.secrets;
+        if let Some((row, _)) = old.get(&name).filter(|(_, current)| *current == value) {
+            return Ok(row.clone());
+        }
+        let versions = old.versions.iter().filter(|(row, _)| row.name == name).map(|(row, _)| row.version);
+        let version = versions.max().unwrap_or(0) + 1;
+        let sealed = old.sealer.seal(&ConfigSecret::sealed_as(&name, version), value.as_bytes())?;
+        let created_by = audit.actor.name.clone();
+        let row = ConfigSecret { name, version, sealed, created_by, created_at: audit.at, is_current: true };
+        let next =
+            plan.with_secrets(old.replacing(&row.name, Some((row.clone(), value))), &self.store).await?;
+        for known in next.revisions() {
+            if let Some(files) = known.files.as_ref().filter(|files| old.check(files).is_ok()) {
+                next.secrets
+                    .check(files)
+                    .map_err(|problem| unusable(&known.config, known.number, &problem))?;
+            }
+        }
+        self.store
+            .put_config_secret(row.clone(), audit.with(None, Some(json!({ "version": version }))))
+            .await?;
+        self.set_plan(next);
+        Self::decide_all(server).await;
+        Ok(row)
+    }
+
+    /// Removes a secret that is not in use; false if there is no such secret.
+    pub async fn remove_secret(&self, name: &str, audit: AuditEntry) -> Result<bool, ChangeError> {
+        let _changing = self.changing.lock().await;
+        let plan = self.plan();
+        let Some((row, _)) = plan.secrets.get(name) else { return Ok(false) };
+        if let Some(users) = self.secret_users().await?.remove(name) {
+            let users = Vec::from_iter(users).join(", ");
+            return Err(ChangeError::Secret(format!(
+                "secret {name:?} is used by {users}; save and roll out a revision without it first"
+            )));
+        }
+        let next = plan.with_secrets(plan.secrets.replacing(name, None), &self.store).await?;
+        let entry = audit.with(Some(json!({ "version": row.version })), None);
+        self.store.retire_config_secret(name.to_owned(), entry).await?;
+        self.set_plan(next);
+        Ok(true)
+    }
+
+    /// For each secret, the configurations whose latest, assigned or pinned revisions reference it.
+    pub async fn secret_users(&self) -> Result<BTreeMap<String, BTreeSet<String>>, StoreError> {
+        let (mut revisions, mut cursor) = (self.plan().revisions_in_use(), None);
+        loop {
+            let page = self.store.configs(None, cursor, 500).await?;
+            revisions.extend(page.items.iter().map(|config| config.latest.id));
+            cursor = page.next;
+            if cursor.is_none() {
+                break;
+            }
+        }
+        revisions.extend(self.store.connection_profiles().await?.iter().map(|profile| profile.latest.id));
+        let (plan, mut users) = (self.plan(), BTreeMap::<_, BTreeSet<_>>::new());
+        for id in revisions {
+            let Some((config, _, files)) = self.store.revision_by_id(id).await? else { continue };
+            for name in to_config_files(&files).iter().flat_map(|files| used(&plan, files)) {
+                users.entry(name).or_default().insert(config.clone());
+            }
+        }
+        Ok(users)
+    }
+
+    /// Refuses a revision whose secrets cannot be filled in, such as an old one whose secret has been removed.
+    pub(crate) async fn require_secrets(&self, plan: &Plan, id: RevisionId) -> Result<(), ChangeError> {
+        if let Some((config, row, files)) = self.store.revision_by_id(id).await?
+            && let Ok(files) = to_config_files(&files)
+        {
+            plan.secrets.check(&files).map_err(|problem| unusable(&config, row.number, &problem))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the secrets that files reference directly, or select through a value from a label or an assigned revision.
+fn used(plan: &Plan, files: &ConfigFiles) -> BTreeSet<String> {
+    let Some(template) = needs_rendering(files).then(|| Template::of(files).ok()).flatten() else {
+        return references(files);
+    };
+    let assigned =
+        plan.revisions().filter(|known| known.needs_rendering).filter_map(|known| known.files.as_ref());
+    let values: Vec<_> = assigned.chain([files]).filter_map(|files| Values::of(files).ok()).collect();
+    let mut names: BTreeSet<_> = Values::of(files).unwrap_or_default().secrets.into_values().collect();
+    for hole in template.placeholders() {
+        match &hole.reference {
+            Reference::Secret(name) => drop(names.insert(name.clone())),
+            Reference::Selected(before, it, after) => {
+                let set = values.iter().filter_map(|values| values.variables.get(&it.key));
+                let all: BTreeSet<_> = plan.label_values(&it.key).chain(set).chain(&it.default).collect();
+                names.extend(all.into_iter().map(|value| format!("{before}{value}{after}")));
+            }
+            Reference::Variable(_) => {}
+        }
+    }
+    names
+}
+
+fn unusable(config: &str, number: u32, problem: &Problem) -> ChangeError {
+    let Problem { file, line, column, message, .. } = problem;
+    let position = if *line == 0 { String::new() } else { format!(":{line}:{column}") };
+    ChangeError::Secret(format!("{config} revision {number}: {file}{position}: {message}"))
+}

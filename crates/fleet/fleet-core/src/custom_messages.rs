@@ -1,0 +1,136 @@
+//! Custom messages. The server relays them between agents and the API without interpreting them, and keeps the most
+//! recent ones in memory, in order. It handles only the capabilities of Muster's own supervisor itself.
+
+mod requests;
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Mutex;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use fleet_api::commands::MAX_CUSTOM_DATA;
+use fleet_model::remote_config::{METRICS_CAPABILITY, OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
+use model::UnixMillis;
+use opamp_proto::server::SendError;
+use opamp_proto::{InstanceUid, Part, wire};
+use opamp_server::{Direction, StatusReport};
+use server_base::{clock, lock};
+
+use crate::opamp::LiveAgent;
+
+/// Maximum length of a capability or type, in bytes.
+pub const MAX_NAME: usize = 256;
+const MAX_CAPABILITIES: usize = 64;
+const AGENT_MESSAGES: usize = 100;
+const AGENT_BYTES: usize = 1024 * 1024;
+const TOTAL_BYTES: usize = 32 * 1024 * 1024;
+
+#[derive(Debug, Clone)]
+pub struct LogEntry {
+    pub sequence: u64,
+    pub at: UnixMillis,
+    pub direction: Direction,
+    pub capability: String,
+    pub kind: String,
+    pub size: usize,
+    /// `None` if too large to store.
+    pub data: Option<Bytes>,
+}
+
+impl LogEntry {
+    /// Returns the payload size plus an allowance for names and bookkeeping.
+    fn weight(&self) -> usize {
+        1024 + self.data.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Log {
+    sequence: u64,
+    bytes: usize,
+    by_agent: HashMap<InstanceUid, VecDeque<LogEntry>>,
+    by_age: BTreeMap<u64, InstanceUid>,
+}
+
+impl Log {
+    fn push(&mut self, uid: InstanceUid, direction: Direction, message: wire::CustomMessage) -> LogEntry {
+        let wire::CustomMessage { capability, r#type: kind, data } = message;
+        let (at, size) = (clock::now(), data.len());
+        // Derived from the clock, so that a reader's position stays valid when the server restarts.
+        self.sequence = (self.sequence + 1).max(at.0.unsigned_abs() * 1000);
+        let data = (size <= MAX_CUSTOM_DATA).then_some(data);
+        let entry = LogEntry { sequence: self.sequence, at, direction, capability, kind, size, data };
+        self.bytes += entry.weight();
+        self.by_age.insert(entry.sequence, uid);
+        self.by_agent.entry(uid).or_default().push_back(entry.clone());
+        let is_over = |entries: &VecDeque<LogEntry>| {
+            entries.len() > AGENT_MESSAGES
+                || entries.iter().map(LogEntry::weight).sum::<usize>() > AGENT_BYTES
+        };
+        while self.by_agent.get(&uid).is_some_and(is_over) {
+            self.evict(uid);
+        }
+        while self.bytes > TOTAL_BYTES
+            && let Some((_, oldest)) = self.by_age.pop_first()
+        {
+            self.evict(oldest);
+        }
+        entry
+    }
+
+    /// Drops an agent's oldest message.
+    fn evict(&mut self, uid: InstanceUid) {
+        let Some(entries) = self.by_agent.get_mut(&uid) else { return };
+        if let Some(oldest) = entries.pop_front() {
+            self.bytes -= oldest.weight();
+            self.by_age.remove(&oldest.sequence);
+        }
+        if entries.is_empty() {
+            self.by_agent.remove(&uid);
+        }
+    }
+}
+
+/// The recent custom messages of all agents.
+#[derive(Debug, Default)]
+pub struct CustomMessages {
+    log: Mutex<Log>,
+    requests: Mutex<requests::Pending>,
+}
+
+impl CustomMessages {
+    /// Handles a message from an agent. Only messages from approved agents are logged.
+    pub(crate) fn received(&self, agent: &LiveAgent, message: wire::CustomMessage) {
+        if matches!(message.capability.as_str(), VALIDATE_CAPABILITY | OUTPUT_CAPABILITY) {
+            self.handle_response(agent, message);
+        } else if agent.data().is_approved() && message.capability.len().max(message.r#type.len()) <= MAX_NAME
+        {
+            lock(&self.log).push(agent.instance_uid(), Direction::FromAgent, message);
+        }
+    }
+
+    /// Queues a message under the log's lock, so that no reply is logged before it.
+    pub fn send(&self, agent: &LiveAgent, message: wire::CustomMessage) -> Result<LogEntry, SendError> {
+        let mut log = lock(&self.log);
+        agent.send_custom_message(&message)?;
+        Ok(log.push(agent.instance_uid(), Direction::ToAgent, message))
+    }
+
+    pub fn after(&self, uid: InstanceUid, sequence: u64) -> Vec<LogEntry> {
+        let log = lock(&self.log);
+        log.by_agent.get(&uid).into_iter().flatten().filter(|one| one.sequence > sequence).cloned().collect()
+    }
+}
+
+/// A relay supports whatever the agent does, so the server announces the agent's own capabilities (CUST-3).
+pub(crate) fn reported(agent: &LiveAgent, report: &StatusReport<'_>) {
+    if report.changed().contains(Part::CustomCapabilities)
+        && let Some(wire::CustomCapabilities { capabilities }) = report.part(Part::CustomCapabilities)
+    {
+        let has = |wanted| capabilities.iter().any(|name| name == wanted);
+        agent.data().validates.store(has(VALIDATE_CAPABILITY), Ordering::Relaxed);
+        agent.data().relays_metrics.store(has(METRICS_CAPABILITY), Ordering::Relaxed);
+        let names = capabilities.iter().filter(|name| name.len() <= MAX_NAME).take(MAX_CAPABILITIES);
+        agent.set_custom_capabilities(names.cloned().collect());
+    }
+}

@@ -1,0 +1,84 @@
+//! Requests to Muster's supervisors: validate a configuration, or return the agent's recent output. Neither requests
+//! nor responses are logged, because both can hold secrets.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fleet_model::remote_config::{OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
+use opamp_proto::InstanceUid;
+use opamp_proto::server::SendError;
+use opamp_proto::wire::{self, Message as _, RemoteConfigStatuses};
+use server_base::{clock, lock};
+use tokio::sync::oneshot;
+
+use super::CustomMessages;
+use crate::opamp::LiveAgent;
+
+const ID_BYTES: usize = size_of::<u64>();
+
+/// The requests that wait for a response, by agent and ID.
+#[derive(Debug, Default)]
+pub(super) struct Pending {
+    last_id: u64,
+    waiting: HashMap<(InstanceUid, Bytes), oneshot::Sender<Bytes>>,
+}
+
+impl CustomMessages {
+    /// Sends a request that `data` builds from a new ID. Returns `None` if no response arrives within `limit`.
+    async fn request(
+        &self,
+        agent: &LiveAgent,
+        capability: &str,
+        limit: Duration,
+        data: impl FnOnce(Bytes) -> Bytes,
+    ) -> Result<Option<Bytes>, SendError> {
+        let (sender, response) = oneshot::channel();
+        let id = {
+            let mut pending = lock(&self.requests);
+            pending.waiting.retain(|_, sender| !sender.is_closed());
+            // Derived from the clock, so that a late response to another server's request is not taken for this one's.
+            pending.last_id = (pending.last_id + 1).max(clock::now().0.unsigned_abs() * 1000);
+            let id = Bytes::copy_from_slice(&pending.last_id.to_be_bytes());
+            pending.waiting.insert((agent.instance_uid(), id.clone()), sender);
+            id
+        };
+        let request =
+            wire::CustomMessage { capability: capability.into(), r#type: "request".into(), data: data(id) };
+        agent.send_custom_message(&request)?;
+        Ok(tokio::time::timeout(limit, response).await.ok().and_then(Result::ok))
+    }
+
+    /// The agent's verdict; `None` if the request cannot be sent or no response comes within `limit`.
+    pub(crate) async fn validate(
+        &self,
+        agent: &LiveAgent,
+        config: wire::AgentConfigMap,
+        limit: Duration,
+    ) -> Option<Result<(), String>> {
+        let data =
+            |id| wire::AgentRemoteConfig { config: Some(config), config_hash: id }.encode_to_vec().into();
+        let response = self.request(agent, VALIDATE_CAPABILITY, limit, data).await.ok()??;
+        let response = wire::RemoteConfigStatus::decode(response).ok()?;
+        let is_valid = response.status() == RemoteConfigStatuses::Applied;
+        Some(if is_valid { Ok(()) } else { Err(response.error_message) })
+    }
+
+    /// The agent's recent output; `None` if no response comes within `limit`.
+    pub async fn output(&self, agent: &LiveAgent, limit: Duration) -> Result<Option<String>, SendError> {
+        let response = self.request(agent, OUTPUT_CAPABILITY, limit, |id| id).await?;
+        Ok(response.and_then(|data| Some(String::from_utf8_lossy(data.get(ID_BYTES..)?).into_owned())))
+    }
+
+    pub(super) fn handle_response(&self, agent: &LiveAgent, response: wire::CustomMessage) {
+        let data = response.data;
+        let id = if response.capability == VALIDATE_CAPABILITY {
+            wire::RemoteConfigStatus::decode(data.clone()).unwrap_or_default().last_remote_config_hash
+        } else {
+            data.slice(..ID_BYTES.min(data.len()))
+        };
+        if let Some(sender) = lock(&self.requests).waiting.remove(&(agent.instance_uid(), id)) {
+            let _ = sender.send(data);
+        }
+    }
+}

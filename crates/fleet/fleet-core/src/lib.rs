@@ -1,0 +1,26 @@
+//! The logic of fleet management; `fleet` adds the routes. `plan` holds what operators want, `configs` delivers it,
+//! `assignments` changes it, `preview` shows a change's effect, and `rollouts` releases it in stages. `opamp` is the
+//! protocol handler, and `runtime` assembles the features.
+
+pub mod agents;
+mod alerts;
+pub mod assignments;
+mod cluster;
+mod components;
+pub mod configs;
+pub mod custom_messages;
+pub mod enrolment;
+pub mod metrics;
+pub mod opamp;
+mod package_download;
+pub mod peers;
+pub mod plan;
+pub mod preview;
+pub mod restarts;
+pub mod revocation;
+mod rollouts;
+pub mod runtime;
+pub mod strategy;
+pub mod telemetry;
+mod throughput;
+pub mod trust;

@@ -1,0 +1,17 @@
+//! The OpAMP handler: authenticates and admits agents and persists their reports. `opamp-server` implements the
+//! protocol, and `agents` reads the fleet.
+
+mod capture;
+mod endpoint;
+mod origin;
+pub(crate) mod polls;
+pub(crate) mod scrub;
+mod state;
+mod write_behind;
+mod write_queue;
+
+pub(crate) use capture::{CaptureSnapshot, CapturedMessage, MessageCaptures};
+pub use endpoint::Endpoint;
+pub(crate) use endpoint::{AgentQuota, LiveAgent, transport_of};
+pub(crate) use origin::{OfferedCredential, Origin};
+pub(crate) use write_behind::{WriteBehind, end_session};

@@ -1,0 +1,138 @@
+//! All package builds, held in the plan so that offers and downloads never wait for the database.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use fleet_store::{PackageRow, Store};
+use model::{RevisionId, Selector, TokenHash};
+use opamp_proto::server::PackagesOffer;
+use opamp_proto::wire;
+use server_base::secrets::Sealer;
+use store::StoreError;
+
+/// The platform of a file that suits every agent.
+pub const ANY_PLATFORM: &str = "any";
+/// Path prefix for downloads, relative to the OpAMP endpoint.
+pub(crate) const DOWNLOADS: &str = "/packages/";
+
+/// Names from Go, Rust, Node.js and uname that agents report, and their spelling in the semantic conventions.
+const ALIASES: [(&str, &str); 7] = [
+    ("macos", "darwin"),
+    ("x86_64", "amd64"),
+    ("x64", "amd64"),
+    ("aarch64", "arm64"),
+    ("386", "x86"),
+    ("i686", "x86"),
+    ("arm", "arm32"),
+];
+
+/// `os/arch` in the spelling of the OpenTelemetry semantic conventions.
+pub fn platform(os: &str, arch: &str) -> String {
+    [os, arch]
+        .map(|name| ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, to)| to))
+        .join("/")
+}
+
+/// The Authorization header for downloading the build with this package hash.
+fn authorization(sealer: &Sealer, hash: &[u8; 32]) -> String {
+    format!("Bearer {}", hex::encode(sealer.fingerprint("package-download", hash)))
+}
+
+/// Whether any server of the cluster could have issued this header for the package hash.
+pub(crate) fn is_authentic(plan: &super::Plan, hash: &[u8; 32], presented: &str) -> bool {
+    // Comparing hashes reveals nothing about the credential through timing.
+    TokenHash::of(presented) == TokenHash::of(&authorization(&plan.secrets.sealer, hash))
+}
+
+/// One version of a package for one platform.
+pub struct Build {
+    pub row: PackageRow,
+    /// The package hash that agents report.
+    pub(crate) hash: [u8; 32],
+    /// The Authorization header for downloading this file and no other.
+    authorization: String,
+}
+
+impl std::fmt::Debug for Build {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Build").field("row", &self.row).finish_non_exhaustive()
+    }
+}
+
+impl Build {
+    fn new(row: PackageRow, sealer: &Sealer) -> Self {
+        let mut build = Self { row, hash: [0; 32], authorization: String::new() };
+        let hash = PackagesOffer::package_hash(&build.row.file.name, &build.available("", false));
+        build.hash.copy_from_slice(&hash);
+        build.authorization = authorization(sealer, &build.hash);
+        build
+    }
+
+    /// Its entry in an offer to an agent that uses `endpoint`. Only an agent that it is `assigned` to can download it.
+    pub(crate) fn available(&self, endpoint: &str, assigned: bool) -> wire::PackageAvailable {
+        let file = &self.row.file;
+        let header = wire::Header { key: "Authorization".into(), value: self.authorization.clone() };
+        wire::PackageAvailable {
+            r#type: if file.addon { wire::PackageType::Addon } else { wire::PackageType::TopLevel }.into(),
+            version: file.version.clone(),
+            hash: Bytes::copy_from_slice(&self.hash),
+            file: Some(wire::DownloadableFile {
+                download_url: format!("{endpoint}{DOWNLOADS}{}", hex::encode(self.hash)),
+                content_hash: hex::decode(&file.sha256).unwrap_or_default().into(),
+                signature: file.signature.clone().into(),
+                headers: assigned.then(|| wire::Headers { headers: vec![header] }),
+            }),
+        }
+    }
+}
+
+/// The builds, by package name and newest version first.
+#[derive(Debug, Default)]
+pub struct Catalogue {
+    pub builds: Vec<Build>,
+    by_hash: HashMap<[u8; 32], usize>,
+    by_revision: HashMap<RevisionId, Vec<usize>>,
+}
+
+impl Catalogue {
+    pub(super) async fn load(store: &Store, sealer: &Sealer) -> Result<Self, StoreError> {
+        let mut catalogue = Self::default();
+        for (index, row) in store.package_files().await?.into_iter().enumerate() {
+            let build = Build::new(row, sealer);
+            catalogue.by_hash.insert(build.hash, index);
+            catalogue.by_revision.entry(build.row.revision).or_default().push(index);
+            catalogue.builds.push(build);
+        }
+        Ok(catalogue)
+    }
+
+    /// The build with this package hash.
+    pub(crate) fn by_hash(&self, hash: &[u8; 32]) -> Option<&Build> {
+        self.builds.get(*self.by_hash.get(hash)?)
+    }
+
+    /// The build of a version for a platform.
+    pub(crate) fn build(&self, revision: RevisionId, platform: &str) -> Option<&Build> {
+        let mut builds = self.by_revision.get(&revision)?.iter().map(|index| &self.builds[*index]);
+        builds.find(|build| [platform, ANY_PLATFORM].contains(&build.row.file.platform.as_str()))
+    }
+
+    /// For each platform of a version, a selector for its agents. Empty if the revision suits every agent.
+    pub(crate) fn platform_selectors(&self, revision: RevisionId) -> Vec<Selector> {
+        let spellings = |name: &str| {
+            let aliases = ALIASES.iter().filter(|(_, to)| *to == name).map(|(alias, _)| *alias);
+            aliases.chain([name]).collect::<Vec<_>>().join(",")
+        };
+        let selector = |index: &usize| {
+            let (os, arch) = self.builds[*index].row.file.platform.split_once('/')?;
+            Selector::parse(&format!("os.type in ({}),host.arch in ({})", spellings(os), spellings(arch)))
+                .ok()
+        };
+        self.by_revision.get(&revision).into_iter().flatten().filter_map(selector).collect()
+    }
+
+    /// The rows of one package.
+    pub fn package(&self, name: &str) -> impl Iterator<Item = &PackageRow> {
+        self.builds.iter().map(|build| &build.row).filter(move |row| row.file.name == name)
+    }
+}

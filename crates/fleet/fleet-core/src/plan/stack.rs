@@ -1,0 +1,340 @@
+//! The desired configuration of an agent with layers or variables: its base, its layers in merge order, and the
+//! resulting offer. The agent reports on the whole offer, and `Stack` derives a state for each part, so that a failure
+//! is attributed to the part that changed. Other agents have no stack.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use agent_config::bridge;
+use fleet_model::assignment::{ApplyStatus, Desired, DesiredSource};
+use fleet_model::{AssignmentState, ConfigPlacement, ConfigState, Slot};
+use model::{AssignmentId, Attributes, RevisionId};
+use opamp_proto::InstanceUid;
+use opamp_proto::server::ConfigOffer;
+
+use super::Plan;
+use super::compose::{Rendering, is_baseless};
+use super::tracked::Tracked;
+
+const NO_BASE: &str = "it runs a configuration that no assignment provides, and a layer alone would replace it; \
+                       assign a base configuration";
+
+/// The agent properties that determine its stack.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Subject<'a> {
+    pub(crate) uid: InstanceUid,
+    pub(crate) attributes: &'a Attributes,
+    /// The config hash that it reports.
+    pub(crate) applied_hash: &'a [u8],
+}
+
+/// The base or one layer.
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) slot: Slot,
+    pub(crate) desired: Desired,
+    /// What it adds to the offer.
+    pub(crate) revision: Option<RevisionId>,
+    /// Why the agent cannot accept its revision, or the one being rolled out.
+    pub(crate) refusal: Option<Box<str>>,
+    /// What it added to the last offer that the agent applied; `None` if this session has seen none.
+    applied: Option<Option<RevisionId>>,
+    /// Whether a failure of the offer is attributed to it.
+    is_blamed: bool,
+    was_healthy: bool,
+    /// The state last reported to the rollout task.
+    pub(crate) last_reported: Option<(ConfigState, Option<ApplyStatus>)>,
+}
+
+/// The result of combining the parts.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    /// They add no revision, so the base's assignment decides alone.
+    Plain,
+    /// The last layer of an agent without a base is being removed.
+    Emptied(Arc<ConfigOffer>),
+    Rendered(Arc<Rendering>, Arc<ConfigOffer>),
+    /// The agent is offered nothing, for this reason.
+    Withheld(String),
+}
+
+/// An agent's base and layers.
+#[derive(Debug)]
+pub(crate) struct Stack {
+    /// The base comes first.
+    pub(crate) parts: Vec<Part>,
+    pub(crate) outcome: Outcome,
+}
+
+impl Part {
+    const fn new(slot: Slot, desired: Desired) -> Self {
+        let (revision, refusal, applied, last_reported) = (desired.revision(), None, None, None);
+        Self { slot, desired, revision, refusal, applied, is_blamed: false, was_healthy: true, last_reported }
+    }
+
+    /// Returns the revision being rolled out, unless the agent already has it.
+    fn pending(&self, plan: &Plan) -> Option<RevisionId> {
+        let one = plan.assignment(self.desired.assignment()?)?;
+        let is_open = matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused);
+        one.target.filter(|target| is_open && self.desired.revision() != Some(*target))
+    }
+
+    fn is_applied(&self) -> bool {
+        self.applied == Some(self.revision)
+    }
+
+    /// Scores how likely this part caused a failure. One point each for having changed, being in an open rollout, and
+    /// having already failed on this agent.
+    fn blame_score(&self, plan: &Plan, uid: InstanceUid) -> u8 {
+        if self.is_applied() {
+            return 0;
+        }
+        let Some(one) = self.desired.assignment().and_then(|id| plan.assignment(id)) else { return 1 };
+        let grant = plan.grant(one.id, uid).filter(|grant| !grant.reverted);
+        let is_open = one.target.is_some() && one.target == self.revision;
+        let is_changing = is_open || one.state == AssignmentState::Clearing;
+        let has_failed = grant.is_some_and(|grant| grant.failure.is_some());
+        u8::from(self.revision.is_some() || self.applied.is_some())
+            + u8::from(is_changing)
+            + u8::from(has_failed)
+    }
+}
+
+impl Stack {
+    /// The stack of an approved agent whose base is `desired`; `None` if it has neither layers nor variables.
+    pub(crate) fn new(plan: &Plan, agent: Subject<'_>, desired: Desired) -> Option<Self> {
+        let (layers, mut base) = (plan.layers(agent.uid, agent.attributes), Part::new(Slot::Config, desired));
+        let needs_rendering = |id| plan.revision(id).is_some_and(|known| known.needs_rendering);
+        if layers.is_empty() && !base.revision.into_iter().chain(base.pending(plan)).any(needs_rendering) {
+            return None;
+        }
+        if let Desired::Waiting(id) = desired
+            && !layers.is_empty()
+        {
+            // Until it is released, it runs the base of a lower-priority assignment.
+            base.revision =
+                plan.assignment(id).and_then(|one| plan.shadowed(one, agent.uid, agent.attributes));
+        }
+        let mut parts = Vec::with_capacity(1 + layers.len());
+        parts.push(base);
+        parts.extend(layers.into_iter().map(|(slot, desired)| Part::new(slot, desired)));
+        let mut stack = Self { parts, outcome: Outcome::Plain };
+        stack.resolve(plan, agent);
+        Some(stack)
+    }
+
+    /// Whether a change to this assignment leaves its part unchanged, as the end of a rollout does for released agents.
+    pub(crate) fn is_current(&self, plan: &Plan, uid: InstanceUid, id: AssignmentId) -> bool {
+        self.parts.iter().any(|part| {
+            part.desired.assignment() == Some(id)
+                && part.desired == plan.desired(part.slot, uid, Some(id))
+                && part.refusal.is_none()
+                && part.pending(plan).is_none()
+        })
+    }
+
+    /// Returns a stack with only a base that needs no rendering.
+    pub(crate) fn plain(desired: Desired) -> Self {
+        Self { parts: vec![Part::new(Slot::Config, desired)], outcome: Outcome::Plain }
+    }
+
+    fn resolve(&mut self, plan: &Plan, agent: Subject<'_>) {
+        let (is_bridge, facts) = (bridge::is_bridge(agent.attributes), (agent.uid, agent.attributes));
+        let unsuitable = |id| plan.revision(id)?.contents.as_ref()?.refusal(is_bridge);
+        for part in &mut self.parts {
+            part.refusal = part.revision.and_then(unsuitable).map(Into::into);
+            part.revision = part.revision.filter(|_| part.refusal.is_none());
+        }
+        // An offer to a Bridge does not affect resources that it omits.
+        if self.base().revision.is_none() && !is_bridge && !self.may_go_without_base(plan, agent) {
+            for part in &mut self.parts[1..] {
+                part.revision = None;
+                part.refusal = Some(NO_BASE.into());
+            }
+        }
+        for index in 0..self.parts.len() {
+            let part = &self.parts[index];
+            if let Some(id) = part.pending(plan).filter(|_| part.refusal.as_deref() != Some(NO_BASE)) {
+                let refusal =
+                    unsuitable(id).or_else(|| self.render(plan, facts, Some((part.slot, id))).err());
+                self.parts[index].refusal = refusal.map(Into::into);
+            }
+        }
+        self.outcome = match self.parts.iter().any(|part| part.revision.is_some()) {
+            true => {
+                self.render(plan, facts, None).map(Arc::new).map_or_else(Outcome::Withheld, |rendering| {
+                    let offer = rendering.offer();
+                    Outcome::Rendered(rendering, offer)
+                })
+            }
+            false => self.emptied(plan).map_or(Outcome::Plain, Outcome::Emptied),
+        };
+    }
+
+    /// Whether an offer of layers alone replaces nothing.
+    fn may_go_without_base(&self, plan: &Plan, agent: Subject<'_>) -> bool {
+        let is_blank = |hash: &[u8]| plan.is_empty_config(hash) || plan.local_only.hash() == hash;
+        match self.base().desired {
+            cleared @ Desired::Clear(_) => {
+                plan.offer(agent.uid, cleared).is_some_and(|it| is_blank(it.hash()))
+            }
+            _ => {
+                agent.applied_hash.is_empty()
+                    || is_blank(agent.applied_hash)
+                    || is_baseless(agent.applied_hash)
+            }
+        }
+    }
+
+    /// Returns the offer that removes the last layer. It lets a Collector run its local files.
+    fn emptied(&self, plan: &Plan) -> Option<Arc<ConfigOffer>> {
+        let cleared = self.cleared().filter(|part| part.slot.is_layer())?;
+        let known = plan.revision(plan.assignment(cleared.desired.assignment()?)?.goal()?)?;
+        let is_collector = known.contents.as_ref().is_some_and(|contents| contents.is_collector);
+        Some(if is_collector { &plan.local_only } else { &plan.empty }.clone())
+    }
+
+    fn cleared(&self) -> Option<&Part> {
+        self.parts.iter().find(|part| matches!(part.desired, Desired::Clear(_)) && part.refusal.is_none())
+    }
+
+    /// Renders the parts, one of them with another revision if `instead` is given.
+    pub(crate) fn render(
+        &self,
+        plan: &Plan,
+        (uid, attributes): (InstanceUid, &Attributes),
+        instead: Option<(Slot, RevisionId)>,
+    ) -> Result<Rendering, String> {
+        let revision = |(index, part): (usize, &Part)| {
+            let revision = instead.filter(|(slot, _)| *slot == part.slot).map(|(_, id)| id).or(part.revision);
+            (index == 0 || revision.is_some()).then_some(revision)
+        };
+        let composition =
+            plan.compositions.get(plan, self.parts.iter().enumerate().filter_map(revision).collect())?;
+        composition.render(&plan.secrets, plan.labels(uid), attributes)
+    }
+
+    pub(crate) fn base(&self) -> &Part {
+        &self.parts[0]
+    }
+
+    pub(crate) fn layers(&self) -> &[Part] {
+        &self.parts[1..]
+    }
+
+    pub(crate) const fn rendering(&self) -> Option<&Arc<Rendering>> {
+        if let Outcome::Rendered(rendering, _) = &self.outcome { Some(rendering) } else { None }
+    }
+
+    /// Returns the offer for the agent.
+    pub(crate) fn offer<'a>(&'a self, plan: &'a Plan, uid: InstanceUid) -> Option<&'a Arc<ConfigOffer>> {
+        match &self.outcome {
+            Outcome::Plain => plan.offer(uid, self.base().desired),
+            Outcome::Emptied(offer) | Outcome::Rendered(_, offer) => Some(offer),
+            Outcome::Withheld(_) => None,
+        }
+    }
+
+    /// Whether one of its parts is this assignment's.
+    pub(crate) fn has(&self, id: AssignmentId) -> bool {
+        self.parts.iter().any(|part| part.desired.assignment() == Some(id))
+    }
+
+    /// Returns the decision that represents the whole offer: that of the changed part, if any.
+    pub(crate) fn lead(&self) -> Desired {
+        let included = self.parts.iter().filter_map(|part| Some((part, part.revision?)));
+        match included.max_by_key(|(part, _)| (part.is_blamed, !part.is_applied())) {
+            Some((part, _)) if part.desired.revision().is_some() => part.desired,
+            Some((_, shadowed)) => Desired::Revision(DesiredSource::Override, shadowed),
+            None if matches!(self.outcome, Outcome::Plain) => self.base().desired,
+            None => self.cleared().unwrap_or(self.base()).desired,
+        }
+    }
+
+    /// Returns the resources that the offer deletes on a Bridge: those marked for deletion, and those from a part being
+    /// cleared that no other part lists.
+    pub(crate) fn deletions(&self, plan: &Plan) -> BTreeSet<String> {
+        let is_clearing = |part: &&Part| {
+            let one = part.desired.assignment().and_then(|id| plan.assignment(id));
+            one.is_some_and(|one| one.state == AssignmentState::Clearing)
+        };
+        let applied_contents = |part: &Part| plan.revision(part.applied??)?.contents.as_ref();
+        let cleared = self
+            .parts
+            .iter()
+            .filter(is_clearing)
+            .filter_map(applied_contents)
+            .flat_map(|applied_contents| &applied_contents.resources);
+        let offered = self.rendering().map(|rendering| &rendering.composition.contents);
+        let cleared = cleared.filter(|name| offered.is_none_or(|it| !it.resources.contains(*name)));
+        cleared.chain(offered.into_iter().flat_map(|it| &it.deletions)).cloned().collect()
+    }
+
+    /// Carries over per-part state from the previous stack.
+    pub(crate) fn inherit(&mut self, old: Option<&Self>, is_healthy: bool) {
+        for part in &mut self.parts {
+            let known = old.and_then(|old| old.parts.iter().find(|one| one.slot == part.slot));
+            let same = known.filter(|one| one.desired == part.desired);
+            part.applied = known.and_then(|one| one.applied);
+            part.was_healthy = same.map_or(is_healthy, |one| one.was_healthy);
+            part.last_reported =
+                same.filter(|one| one.refusal == part.refusal).and_then(|one| one.last_reported);
+        }
+    }
+
+    /// Records whether the agent has applied the offer, and which parts a failure would be attributed to.
+    pub(crate) fn observe(&mut self, plan: &Plan, uid: InstanceUid, is_applied: bool) {
+        if is_applied {
+            self.parts.iter_mut().for_each(|part| part.applied = Some(part.revision));
+        }
+        let max_score = self.parts.iter().map(|part| part.blame_score(plan, uid)).max();
+        for part in &mut self.parts {
+            part.is_blamed = Some(part.blame_score(plan, uid)) == max_score;
+        }
+    }
+
+    /// The standing of a part, given that of the whole offer. Another part's failure leaves it undecided.
+    pub(crate) fn standing(part: &Part, whole: Option<ApplyStatus>) -> Option<ApplyStatus> {
+        match (part.desired, whole) {
+            (Desired::Unmanaged | Desired::Waiting(_), _) => None,
+            (_, Some(ApplyStatus::Failed)) if !part.is_blamed => Some(ApplyStatus::Applying),
+            // Nothing is offered, so no rollout waits for an answer.
+            (_, None) => Some(ApplyStatus::Applied),
+            _ => whole,
+        }
+    }
+
+    /// Returns the names of the layers that a failure is attributed to, or `None` if the base is also blamed.
+    pub(crate) fn blamed_layers(&self, plan: &Plan) -> Option<String> {
+        let name = |part: &Part| {
+            let goal = plan.assignment(part.desired.assignment()?)?.goal();
+            Some(plan.revision(goal?)?.config.as_str())
+        };
+        let names: Vec<_> = self.layers().iter().filter(|part| part.is_blamed).filter_map(name).collect();
+        (!self.base().is_blamed && !names.is_empty()).then(|| names.join(", "))
+    }
+
+    /// The state of a layer, given the state, the reason and the standing of the whole offer.
+    pub(crate) fn tracked(
+        part: &Part,
+        (state, reason): &(ConfigState, String),
+        whole: Option<ApplyStatus>,
+    ) -> Tracked {
+        use fleet_model::ConfigState as S;
+        let standing = Self::standing(part, whole);
+        let is_done = standing == Some(ApplyStatus::Applied);
+        let (state, reason) = match (&part.refusal, part.desired) {
+            (Some(cause), _) => (S::NotConfigurable, &**cause),
+            _ if *state == S::NotConfigurable => (*state, reason.as_str()),
+            (_, Desired::Waiting(_)) => (S::Unmanaged, "not released to this agent"),
+            (_, Desired::Clear(_)) if is_done => (S::Unmanaged, "the layer was taken back"),
+            _ if is_done || standing == Some(ApplyStatus::Failed) => (*state, reason.as_str()),
+            _ if part.is_applied() && part.revision.is_some() => (S::InSync, ""),
+            _ if *state == S::Failed => (S::Offered, "another part of its configuration has failed"),
+            _ => (*state, reason.as_str()),
+        };
+        let (assignment, revision) = (part.desired.assignment(), part.desired.revision());
+        let place = ConfigPlacement { state, assignment, revision, reason: reason.to_owned() };
+        Tracked { desired: part.desired, place, standing, was_healthy: part.was_healthy }
+    }
+}

@@ -1,0 +1,66 @@
+//! An agent's progress with the desired revision of one slot.
+
+use fleet_model::assignment::{ApplyStatus, Desired};
+use fleet_model::{ConfigPlacement, ConfigState};
+
+/// An agent's state in one slot, as a rollout sees it.
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Tracked {
+    pub(crate) desired: Desired,
+    pub(crate) place: ConfigPlacement,
+    /// `None` while nothing is released to it.
+    pub(crate) standing: Option<ApplyStatus>,
+    /// Whether it was healthy when `desired` last changed.
+    pub(crate) was_healthy: bool,
+}
+
+impl Tracked {
+    pub(crate) const UNMANAGED: Self = Self {
+        desired: Desired::Unmanaged,
+        place: ConfigPlacement::UNMANAGED,
+        standing: None,
+        was_healthy: true,
+    };
+
+    /// Whether the agent can take what the assignment rolls out.
+    pub(crate) fn is_capable(&self) -> bool {
+        self.place.state != ConfigState::NotConfigurable
+    }
+
+    pub(crate) fn record(&mut self, outcome: Outcome) {
+        let (state, standing, reason) = match outcome {
+            _ if self.desired == Desired::Unmanaged => (ConfigState::Unmanaged, None, String::new()),
+            // Nothing can be expected of such an agent, so no rollout waits for it.
+            Outcome::Incapable(reason) => (ConfigState::NotConfigurable, Some(ApplyStatus::Applied), reason),
+            Outcome::Unreleased => (ConfigState::Unmanaged, None, "not released to this agent".into()),
+            Outcome::Unreported => {
+                (ConfigState::Offered, Some(ApplyStatus::Applied), "the agent reports no status".into())
+            }
+            Outcome::Offered => (ConfigState::Offered, Some(ApplyStatus::Waiting), String::new()),
+            Outcome::Applying(progress) => (ConfigState::Applying, Some(ApplyStatus::Applying), progress),
+            Outcome::Applied => (ConfigState::InSync, Some(ApplyStatus::Applied), String::new()),
+            Outcome::Failed(error) => (ConfigState::Failed, Some(ApplyStatus::Failed), error),
+        };
+        self.standing = standing;
+        self.place = ConfigPlacement {
+            state,
+            assignment: self.desired.assignment(),
+            revision: self.desired.revision(),
+            reason,
+        };
+    }
+}
+
+/// The agent's progress with its desired revision.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) enum Outcome {
+    Incapable(String),
+    Unreleased,
+    /// Offered to an agent that lacks the capability to report a status.
+    Unreported,
+    #[default]
+    Offered,
+    Applying(String),
+    Applied,
+    Failed(String),
+}

@@ -1,0 +1,117 @@
+//! Computes which agents an assignment would reach, for previews and for sizing a new rollout.
+
+pub mod impact;
+pub mod missing_components;
+pub(crate) mod render;
+
+use std::collections::HashMap;
+
+use fleet_model::assignment::{ApprovalState, DEFAULT_BATCH_PERCENT, Strategy};
+use fleet_model::{Assignment, AssignmentState, Slot};
+use fleet_store::{MatchCounts, Preview, PreviewQuery};
+use model::{AssignmentId, ConfigId, RevisionId, Selector, UnixMillis};
+use store::StoreError;
+
+use crate::configs::Configs;
+use crate::plan::Plan;
+
+/// An existing or proposed assignment.
+#[derive(Debug, Clone, Copy)]
+pub struct Proposal<'a> {
+    /// `None` for a new one.
+    pub id: Option<AssignmentId>,
+    pub slot: Slot,
+    pub selector: &'a Selector,
+    pub priority: i32,
+}
+
+impl<'a> From<&'a Assignment> for Proposal<'a> {
+    fn from(one: &'a Assignment) -> Self {
+        Self { id: Some(one.id), slot: one.slot, selector: &one.selector, priority: one.priority }
+    }
+}
+
+impl Proposal<'_> {
+    /// The assignment after its rollout of a revision of `config`.
+    pub(super) fn settled(self, config: ConfigId, revision: RevisionId) -> Assignment {
+        Assignment {
+            id: self.id.unwrap_or(AssignmentId(i64::MAX)),
+            config,
+            slot: self.slot,
+            selector: self.selector.clone(),
+            priority: self.priority,
+            state: AssignmentState::Done,
+            settled: Some(revision),
+            target: None,
+            batch_percent: DEFAULT_BATCH_PERCENT,
+            rollout_percent: DEFAULT_BATCH_PERCENT,
+            batch_size: 1,
+            batches: 0,
+            strategy: Strategy::default(),
+            rollout_strategy: Strategy::default(),
+            rollout_started: UnixMillis(0),
+            approval: ApprovalState::NotRequested,
+            pause: None,
+            created_by: String::new(),
+            created_at: UnixMillis(0),
+            updated_at: UnixMillis(0),
+            version: 0,
+        }
+    }
+}
+
+impl Configs {
+    /// Returns the agents that would get a revision.
+    pub async fn preview(
+        &self,
+        proposal: Proposal<'_>,
+        revision: RevisionId,
+        limit: u32,
+    ) -> Result<Preview, StoreError> {
+        let query = preview_query(&self.plan(), proposal, revision, limit);
+        self.store.preview(query).await
+    }
+
+    /// How many connected agents a rollout would reach.
+    pub(super) async fn eligible(
+        &self,
+        proposal: Proposal<'_>,
+        revision: RevisionId,
+    ) -> Result<u64, StoreError> {
+        Ok(self.preview(proposal, revision, 1).await?.would_apply)
+    }
+
+    /// How many agents each assignment matches.
+    pub async fn match_counts(&self, plan: &Plan) -> Result<HashMap<AssignmentId, MatchCounts>, StoreError> {
+        let mut slots: HashMap<Slot, Vec<_>> = HashMap::new();
+        for one in plan.assignments() {
+            slots.entry(one.slot).or_default().push((one.id, one.selector.clone()));
+        }
+        let mut counts = HashMap::new();
+        for (slot, assignments) in slots {
+            counts.extend(self.store.match_counts(slot, assignments).await?);
+        }
+        Ok(counts)
+    }
+}
+
+pub(super) fn preview_query(
+    plan: &Plan,
+    proposal: Proposal<'_>,
+    revision: RevisionId,
+    limit: u32,
+) -> PreviewQuery {
+    let Proposal { id, slot, selector, priority } = proposal;
+    // A new assignment is newer than all others.
+    let age = id.unwrap_or(AssignmentId(i64::MAX));
+    let is_stronger = |one: &&Assignment| {
+        one.slot == slot
+            && one.id != age
+            && !plan.withdrawn.contains(&one.id)
+            && (one.priority > priority || (one.priority == priority && one.id < age))
+    };
+    let stronger =
+        plan.assignments().iter().filter(is_stronger).map(|one| (one.id, one.selector.clone())).collect();
+    let platforms = plan.catalogue.platform_selectors(revision);
+    PreviewQuery { slot, selector: selector.clone(), stronger, platforms, revision: Some(revision), limit }
+}

@@ -1,0 +1,140 @@
+//! Computes agents' configurations from their stored reports, using the same rules as for live agents. Used by previews
+//! and the API, so it also covers agents that are offline or on another server.
+
+use std::collections::{BTreeMap, HashMap};
+
+use agent_config::ConfigFiles;
+use agent_config::layers::{Conflict, provides};
+use bytes::Bytes;
+use fleet_api::agents::Offered;
+use fleet_api::layers::{RenderedConfig, RenderedPart, RenderedVariable};
+use fleet_model::Slot;
+use fleet_store::agents::affected::Scope;
+use model::Attributes;
+use opamp_proto::InstanceUid;
+use opamp_proto::wire::{AgentDescription, Message as _, RemoteConfigStatus};
+use store::StoreError;
+
+use super::{Configs, Plan};
+use crate::plan::stack::{Outcome, Part, Stack, Subject};
+
+/// An agent as it last described itself.
+#[derive(Debug)]
+pub struct StoredAgent {
+    uid: InstanceUid,
+    attributes: Attributes,
+    applied_hash: Bytes,
+}
+
+impl Configs {
+    /// An agent, if it is approved and accepts remote configuration.
+    pub async fn stored_agent(&self, uid: InstanceUid) -> Result<Option<StoredAgent>, StoreError> {
+        let found = self.store.affected_agents(Scope::Agent(uid), Vec::new(), true).await?;
+        Ok(self.stored_agents(found.iter().map(|agent| agent.uid).collect()).await?.remove(&uid))
+    }
+
+    pub(super) async fn stored_agents(
+        &self,
+        uids: Vec<InstanceUid>,
+    ) -> Result<HashMap<InstanceUid, StoredAgent>, StoreError> {
+        let agent = |(uid, [description, status]): (_, [Bytes; 2])| {
+            let attributes = AgentDescription::decode(description).map(Attributes::from).unwrap_or_default();
+            let held = RemoteConfigStatus::decode(status).unwrap_or_default().last_remote_config_hash;
+            (uid, StoredAgent { uid, attributes, applied_hash: held })
+        };
+        Ok(self.store.descriptions(uids).await?.into_iter().map(agent).collect())
+    }
+}
+
+/// Describes the conflicts between an agent's parts. With `slot`, only those that involve that slot.
+pub(super) fn conflicts(plan: &Plan, stack: &Stack, slot: Option<Slot>) -> Vec<String> {
+    let parts: Vec<_> =
+        stack.parts.iter().filter_map(|part| Some((part.slot, plan.revision(part.revision?)?))).collect();
+    let text = |Conflict { path, loser, winner }: &Conflict| {
+        let ((lost, loser), (won, winner)) = (parts.get(*loser)?, parts.get(*winner)?);
+        let is_involved = slot.is_none_or(|slot| [*lost, *won].contains(&slot));
+        is_involved.then(|| format!("{path}: {} overrides {}", winner.config, loser.config))
+    };
+    stack.rendering().iter().flat_map(|it| &it.composition.conflicts).filter_map(text).collect()
+}
+
+impl StoredAgent {
+    /// Returns its stack under a plan, even if it has only a plain base.
+    pub(super) fn stack(&self, plan: &Plan) -> Stack {
+        let desired =
+            plan.desired(Slot::Config, self.uid, plan.winner(Slot::Config, self.uid, &self.attributes));
+        let agent = Subject { uid: self.uid, attributes: &self.attributes, applied_hash: &self.applied_hash };
+        Stack::new(plan, agent, desired).unwrap_or_else(|| Stack::plain(desired))
+    }
+
+    /// Its offer without the files' text, and the files with references in place of secrets.
+    pub(crate) fn offered(&self, plan: &Plan) -> Option<(Offered, ConfigFiles)> {
+        self.offered_by(plan, &self.stack(plan))
+    }
+
+    fn offered_by(&self, plan: &Plan, stack: &Stack) -> Option<(Offered, ConfigFiles)> {
+        let first = plan.revision(stack.parts.iter().find_map(|part| part.revision)?)?;
+        let hash = hex::encode(stack.offer(plan, self.uid)?.hash());
+        let files = stack.rendering().map_or_else(|| first.files.clone(), |rendering| rendering.files())?;
+        let offered =
+            Offered { config: first.config.clone(), revision: first.number, hash, files: Vec::new() };
+        Some((offered, files))
+    }
+
+    /// Describes its configuration and the source of each part, with secrets masked.
+    pub fn describe(&self, plan: &Plan) -> RenderedConfig {
+        let (stack, mut json) = (self.stack(plan), RenderedConfig::default());
+        if let Some((offered, files)) = self.offered_by(plan, &stack) {
+            json.hash = Some(offered.hash);
+            json.files = masked(&files);
+        }
+        if let Outcome::Withheld(reason) = &stack.outcome {
+            json.withheld = Some(reason.clone());
+        }
+        json.parts = stack.parts.iter().filter_map(|part| describe_part(plan, part)).collect();
+        json.conflicts = conflicts(plan, &stack, None);
+        let Some(rendering) = stack.rendering() else { return json };
+        let mut variables = BTreeMap::new();
+        for variable in rendering.composition.variables() {
+            let found = rendering.composition.lookup(variable, plan.labels(self.uid), &self.attributes);
+            let Some((value, source)) = found else { continue };
+            let (mut one, prefix) = (RenderedVariable::default(), format!("{}=", variable.key));
+            // Mask the value together with its key, which may identify it as a secret.
+            let line = plan.secrets.mask(&format!("{prefix}{value}"));
+            line.strip_prefix(&prefix).unwrap_or(redact::MASK).clone_into(&mut one.value);
+            one.key = variable.key.clone();
+            one.source = source.into();
+            variables.insert((one.key.clone(), one.source.clone(), one.value.clone()), one);
+        }
+        json.variables = variables.into_values().collect();
+        json
+    }
+}
+
+/// Returns the files with secrets masked.
+pub(crate) fn masked(files: &ConfigFiles) -> Vec<fleet_api::agents::ConfigFile> {
+    let one = |file: &agent_config::ConfigFile| {
+        let masked = redact::redact_file(&file.content_type, &file.body);
+        fleet_api::agents::ConfigFile {
+            name: file.name.clone(),
+            content_type: file.content_type.clone(),
+            redacted: masked.masked > 0,
+            body: masked.text,
+            encoding: fleet_model::states::Encoding::Utf8.into(),
+        }
+    };
+    files.iter().map(one).collect()
+}
+
+fn describe_part(plan: &Plan, part: &Part) -> Option<RenderedPart> {
+    let assignment = part.desired.assignment().and_then(|id| plan.assignment(id));
+    let known = part.revision.and_then(|id| plan.revision(id));
+    let mut json = RenderedPart::default();
+    json.config.clone_from(&known.or_else(|| plan.revision(assignment?.goal()?))?.config);
+    json.revision = known.map(|known| known.number);
+    json.assignment = assignment.map(|one| one.id.to_string());
+    json.layer = part.slot.is_layer();
+    json.provides = known.and_then(|known| known.files.as_ref()).map(provides).unwrap_or_default();
+    json.reason = part.refusal.as_deref().map(str::to_owned);
+    Some(json)
+}

@@ -1,0 +1,437 @@
+//! Drives rollouts: collects agent changes, persists placements and steps each rollout's state machine. A batch is
+//! durable before its offers are sent, so after a crash exactly the same agents are offered the same revision.
+
+mod candidate;
+mod candidates;
+mod coverage;
+mod departures;
+mod drift;
+mod lifecycle;
+mod release;
+mod rollback;
+mod sequence;
+mod steps;
+mod timeline;
+mod validation;
+mod watch;
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use fleet_model::assignment::rollout::Coverage;
+use fleet_model::assignment::strategy::Record;
+use fleet_model::assignment::{ApplyStatus, ApprovalState, FaultKind, Rollout, Step};
+use fleet_model::{Assignment, AssignmentState, ConfigPlacement, ConfigState, Slot};
+use fleet_store::assignments::RolloutSample;
+use fleet_store::{AssignmentChange, Store};
+use model::{AssignmentId, RevisionId, UnixMillis};
+use opamp_proto::InstanceUid;
+use opamp_server::Server;
+pub(crate) use release::{Prepare, Prepared};
+use server_base::clock;
+use server_base::events::Hub;
+use steps::{audit_entry, describe, finish};
+use store::StoreError;
+use tokio::time::Instant;
+
+use crate::configs::live::late_grant;
+use crate::configs::{AgentUpdate, AgentUpdates, Configs};
+use crate::opamp::Endpoint;
+use crate::plan::Plan;
+
+/// Debounce interval for agent changes.
+const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(200);
+/// Poll interval while idle. Polling is needed because a silent agent produces no update.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
+/// Poll interval while a rollout is active. Also how often its agents are checked.
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Poll interval in a cluster, where other servers' updates must be fetched.
+const SYNC_INTERVAL: Duration = Duration::from_millis(300);
+/// How long the write of a transient state is delayed, in case it is superseded.
+const TRANSIENT_WRITE_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of placements per write.
+const WRITE_CHUNK: usize = 4000;
+
+/// Placements waiting to be written, with the time they were queued.
+type PendingPlaces = HashMap<(InstanceUid, Slot), (ConfigPlacement, Instant)>;
+
+/// Whether an agent counts as having applied a revision only because it reports no status.
+fn is_assumed(standing: ApplyStatus, place: &ConfigPlacement) -> bool {
+    standing == ApplyStatus::Applied && place.state == ConfigState::Offered
+}
+
+/// Returns the stored record of an assignment's current rollout, creating it if needed.
+fn record(assignment: &mut Assignment) -> &mut Record {
+    let new = Record { started: assignment.rollout_started, ..Record::default() };
+    let record = Record::of(assignment).unwrap_or(new);
+    assignment.rollout_strategy.record.insert(record)
+}
+
+#[derive(Debug)]
+pub(crate) struct Rollouts {
+    pub(crate) configs: Arc<Configs>,
+    pub(crate) server: Server<Endpoint>,
+    pub(crate) store: Store,
+    pub(crate) hub: Arc<Hub>,
+    /// The state machine of each active rollout, with the target and start time that it was created for.
+    running: HashMap<AssignmentId, ((RevisionId, UnixMillis), Rollout)>,
+    departures: HashMap<AssignmentId, departures::Departures>,
+    validations: validation::Validations,
+    /// The last sample of each rollout's chart.
+    sampled: HashMap<AssignmentId, RolloutSample>,
+    /// Errors reported by failing agents, kept until the next step.
+    faults: HashMap<(InstanceUid, Slot), String>,
+    /// Empty buffer, reused for draining updates.
+    update_buffer: AgentUpdates,
+    /// Agents waiting for a drift check.
+    drift_queue: VecDeque<InstanceUid>,
+    /// When this server became leader or the membership last changed. Agents may have been unable to respond before
+    /// then.
+    started: UnixMillis,
+    /// Time of the last presence check.
+    last_presence_check: Instant,
+    /// How long to wait for disconnected agents.
+    absence: Option<Duration>,
+    /// The plan that every server had applied at the last sync, or `None` if one did not respond.
+    synced: Option<Arc<Plan>>,
+}
+
+impl Rollouts {
+    pub(crate) fn new(
+        configs: Arc<Configs>,
+        server: Server<Endpoint>,
+        store: Store,
+        hub: Arc<Hub>,
+        absence: Option<Duration>,
+    ) -> Self {
+        Self {
+            configs,
+            server,
+            store,
+            hub,
+            running: HashMap::new(),
+            departures: HashMap::new(),
+            validations: HashMap::new(),
+            sampled: HashMap::new(),
+            faults: HashMap::new(),
+            update_buffer: AgentUpdates::new(),
+            drift_queue: VecDeque::new(),
+            started: clock::now(),
+            last_presence_check: Instant::now(),
+            absence,
+            synced: None,
+        }
+    }
+
+    /// Runs until the task is dropped.
+    pub(crate) async fn run(mut self) {
+        let mut places = PendingPlaces::new();
+        loop {
+            let interval = if self.running.is_empty() { IDLE_INTERVAL } else { ACTIVE_INTERVAL };
+            let interval = if places.is_empty() { interval } else { TRANSIENT_WRITE_DELAY / 2 };
+            let has_peers = !self.configs.peers.cluster.peers().is_empty();
+            let wait = tokio::time::timeout(
+                if has_peers { SYNC_INTERVAL } else { interval },
+                self.configs.wake.notified(),
+            );
+            let _ = wait.await;
+            tokio::time::sleep(DEBOUNCE_INTERVAL).await;
+            if !self.configs.leading.load(Ordering::Acquire) {
+                self.started = clock::now();
+                self.record(&mut places).await;
+                continue;
+            }
+            // Create the state machines first, so that no update is lost.
+            if let Err(error) = self.sync_machines().await {
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "rollouts are waiting for the database"
+                );
+                continue;
+            }
+            self.record(&mut places).await;
+            if let Err(error) = self.step_all().await {
+                // The next iteration retries. A commit whose response was lost shows up in the reloaded plan.
+                self.configs.peers.reload_requested.notify_one();
+                tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "rollouts are waiting for the database"
+                );
+            }
+            self.publish().await;
+        }
+    }
+
+    /// The part of an iteration that every server runs for its own agents.
+    async fn record(&mut self, places: &mut PendingPlaces) {
+        if let Err(error) = self.configs.flush_baselines(&self.server).await {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "offers to OpAMP Bridges are waiting for the database"
+            );
+        }
+        self.drain_updates(places);
+        self.persist_places(places).await;
+        self.configs.decide_damped(&self.server);
+        self.check_drift().await;
+        if self.last_presence_check.elapsed() >= ACTIVE_INTERVAL {
+            self.poll_agents();
+        }
+    }
+
+    /// Whether the agents on all servers are known as of this version of an assignment.
+    fn is_synced(&self, assignment: &Assignment) -> bool {
+        let synced = self.synced.as_ref().and_then(|plan| plan.assignment(assignment.id));
+        synced.is_some_and(|synced| synced.version == assignment.version)
+    }
+
+    /// Processes pending updates. The map is reused while updates keep arriving, because allocating one for the whole
+    /// fleet in each iteration costs more than processing it.
+    fn drain_updates(&mut self, places: &mut PendingPlaces) {
+        let mut updates = std::mem::take(&mut self.update_buffer);
+        std::mem::swap(&mut updates, &mut *self.configs.updates());
+        if updates.is_empty() {
+            return;
+        }
+        let plan = self.configs.plan();
+        for (key, update) in updates.drain() {
+            self.apply_update(&plan, key, &update);
+            match places.entry(key) {
+                Entry::Occupied(mut known) => known.get_mut().0 = update.place,
+                Entry::Vacant(vacant) => drop(vacant.insert((update.place, Instant::now()))),
+            }
+            if update.reports_anew {
+                self.drift_queue.push_back(key.0);
+            }
+        }
+        self.update_buffer = updates;
+    }
+
+    /// Passes an agent's update to the state machines. The agent may have disconnected since.
+    fn apply_update(&mut self, plan: &Plan, (uid, slot): (InstanceUid, Slot), update: &AgentUpdate) {
+        for (id, ((target, _), rollout)) in &mut self.running {
+            let Some(assignment) = plan.assignment(*id).filter(|one| one.slot == slot) else { continue };
+            if update.progressed {
+                rollout.record_progress(uid, clock::now());
+            }
+            let is_target =
+                |place: &ConfigPlacement| place.assignment == Some(*id) && place.revision == Some(*target);
+            let fault = update.fault.as_deref().filter(|place| is_target(place));
+            let is_immediate = assignment.settled == Some(*target);
+            if is_immediate && !rollout.has(uid) && (fault.is_some() || is_target(&update.place)) {
+                rollout.release(uid, &late_grant(*target, update.was_healthy));
+            }
+            if let Some(fault) = fault {
+                rollout.update_status(uid, ApplyStatus::Failed, update.healthy);
+                self.faults.insert((uid, slot), fault.reason.clone());
+            } else if update.place.assignment != Some(*id) {
+                rollout.forget(uid);
+            } else if let Some(standing) = update.standing.filter(|_| is_target(&update.place)) {
+                // Progress with another revision is irrelevant to this one.
+                rollout.update_status(uid, standing, update.healthy);
+                rollout.set_assumed(uid, is_assumed(standing, &update.place));
+            }
+        }
+    }
+
+    /// Persists placements, keeping those that fail for a retry. Transient states are delayed briefly: most agents
+    /// respond to an offer immediately, so only the result is written.
+    async fn persist_places(&self, places: &mut PendingPlaces) {
+        if let Err(error) = self.configs.rejections.flush(&self.store, &self.configs.peers).await {
+            tracing::debug!(error = &error as &dyn std::error::Error, "cannot store rejected offers");
+        }
+        let is_transient = |place: &ConfigPlacement| {
+            matches!(place.state, ConfigState::Offered | ConfigState::Applying) && place.reason.is_empty()
+        };
+        let is_due = |(place, since): &(ConfigPlacement, Instant)| {
+            !is_transient(place) || since.elapsed() >= TRANSIENT_WRITE_DELAY
+        };
+        let due = places.iter().filter(|(_, waiting)| is_due(waiting));
+        let due: Vec<_> = due.map(|((uid, slot), (place, _))| (*uid, *slot, place.clone())).collect();
+        for chunk in due.chunks(WRITE_CHUNK) {
+            let written = match self.record_failures(chunk).await {
+                Ok(()) => self.store.put_slot_placements(chunk.to_vec()).await,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = written {
+                tracing::debug!(
+                    error = &error as &dyn std::error::Error,
+                    "configuration state updates are delayed"
+                );
+                return;
+            }
+            chunk.iter().for_each(|(uid, slot, _)| drop(places.remove(&(*uid, *slot))));
+            self.hub.changed(chunk.iter().map(|(uid, ..)| *uid));
+        }
+    }
+
+    /// Records when agents began to fail. Failures from before startup are identified from the store.
+    async fn record_failures(
+        &self,
+        chunk: &[(InstanceUid, Slot, ConfigPlacement)],
+    ) -> Result<(), StoreError> {
+        let failures = &self.configs.failures;
+        let configs = || chunk.iter().filter(|(_, slot, _)| *slot == Slot::Config);
+        let is_new = |(uid, _, place): &&(_, _, ConfigPlacement)| {
+            place.state == ConfigState::Failed && !failures.contains(*uid)
+        };
+        let new: Vec<_> = configs().filter(is_new).map(|(uid, ..)| *uid).collect();
+        let stored = match new.is_empty() {
+            true => HashMap::new(),
+            false => self.store.agent_placements(new).await?,
+        };
+        let now = clock::now();
+        configs().for_each(|(uid, _, place)| failures.record(*uid, place, stored.get(uid), now));
+        Ok(())
+    }
+
+    /// Advances every rollout by one step.
+    async fn step_all(&mut self) -> Result<(), StoreError> {
+        let plan = self.configs.plan();
+        for assignment in plan.assignments() {
+            match assignment.state {
+                AssignmentState::Rolling => self.step(assignment.id).await?,
+                AssignmentState::RollingBack => self.finish_rollback(assignment.id).await?,
+                AssignmentState::Clearing if self.is_synced(assignment) => self.clear(assignment).await?,
+                _ => {}
+            }
+        }
+        self.faults.clear();
+        Ok(())
+    }
+
+    /// Advances one rollout by one step, from the current plan and under the change lock.
+    async fn step(&mut self, id: AssignmentId) -> Result<(), StoreError> {
+        let configs = self.configs.clone();
+        let _changing = configs.changing.lock().await;
+        let plan = configs.plan();
+        let Some(assignment) = plan.assignment(id).filter(|one| one.state == AssignmentState::Rolling) else {
+            return Ok(());
+        };
+        // An operator may have started another rollout since the state machine was created.
+        let is_current =
+            |(target, started)| assignment.target == Some(target) && assignment.rollout_started == started;
+        let Some(((target, _), rollout)) = self.running.get_mut(&id).filter(|(key, _)| is_current(*key))
+        else {
+            return Ok(());
+        };
+        let (target, now) = (*target, clock::now());
+        rollout.configure(assignment);
+        if rollout.evaluate(now).is_empty() && matches!(rollout.step(now, 1), Step::Wait(_)) {
+            return Ok(());
+        }
+        // Refresh observations before deciding, since an agent may have just disconnected.
+        self.poll_agents();
+        let Some(failed) = self.running.get_mut(&id).map(|(_, rollout)| rollout.evaluate(now)) else {
+            return Ok(());
+        };
+        let (change, drains) = self.decide(&plan, (assignment, target), now).await?;
+        let unchanged = || AssignmentChange::of(Assignment { updated_at: now, ..assignment.clone() });
+        let Some(mut change) = change.or_else(|| (!failed.is_empty()).then(unchanged)) else { return Ok(()) };
+        if let Some((_, rollout)) = self.running.get(&id) {
+            let recorded = &mut record(&mut change.assignment).coverage;
+            *recorded = Coverage { validation: recorded.validation, ..rollout.status(now).coverage };
+        }
+        self.commit_change(&plan, AssignmentChange { failed: failed.clone(), ..change }).await?;
+        if let Some((_, rollout)) = self.running.get_mut(&id) {
+            failed.into_iter().for_each(|(uid, kind)| rollout.record(uid, kind));
+            if drains {
+                rollout.drain();
+            }
+        }
+        Ok(())
+    }
+
+    /// The change that a rollout's next step makes, and whether it releases every candidate.
+    async fn decide(
+        &mut self,
+        plan: &Plan,
+        (assignment, target): (&Assignment, RevisionId),
+        now: UnixMillis,
+    ) -> Result<(Option<AssignmentChange>, bool), StoreError> {
+        let Some((_, rollout)) = self.running.get(&assignment.id) else { return Ok((None, false)) };
+        match rollout.step(now, 1) {
+            Step::Wait(_) => return Ok((None, false)),
+            Step::Stop(fault) => return Ok((Some(self.stop(plan, assignment, fault, now).await?), false)),
+            // A failure on the known agents is enough to stop, but proceeding requires all servers to be in sync.
+            _ if !self.is_synced(assignment) => return Ok((None, false)),
+            Step::Release(_) | Step::AskApproval | Step::Finish => {}
+        }
+        let candidates = self.candidates(assignment, target).await;
+        let Some(candidates) = self.sequence(plan, assignment, candidates, now) else {
+            return Ok((None, false));
+        };
+        let count = candidates.len();
+        if self.awaits_reconnects(assignment, count as u64).await? {
+            return Ok((None, false));
+        }
+        let (step, fleet, mut validated) = (rollout.step(now, count as u64), rollout.fleet(count as u64), 0);
+        if matches!(step, Step::Release(_)) {
+            match self.validation(assignment, &candidates) {
+                validation::Outcome::Pending => return Ok((None, false)),
+                validation::Outcome::Passed(agents) => validated = agents,
+                validation::Outcome::Rejected(fault) => {
+                    return Ok((Some(self.stop(plan, assignment, fault, now).await?), false));
+                }
+            }
+        }
+        let change = match step {
+            Step::Stop(fault) => Some(self.stop(plan, assignment, fault, now).await?),
+            Step::AskApproval => {
+                let approval = ApprovalState::Pending;
+                Some(AssignmentChange::of(Assignment { approval, updated_at: now, ..assignment.clone() }))
+            }
+            Step::Release(size) => self.release(plan, (assignment, target), candidates, size, now).await?,
+            // Without a canary nothing is settled, even if nobody is connected.
+            _ if release::canary(assignment).is_some() => {
+                self.release(plan, (assignment, target), candidates, 0, now).await?
+            }
+            _ => Some(finish(assignment, target, now)),
+        };
+        let Some(mut change) = change else { return Ok((None, false)) };
+        if change.assignment.pause.as_ref().is_some_and(|fault| fault.kind == FaultKind::NoCanary) {
+            change.event = steps::event(plan, &change.assignment);
+        }
+        if !change.grant.is_empty() {
+            let recorded = record(&mut change.assignment);
+            recorded.fleet = fleet;
+            recorded.coverage.validation += validated;
+        }
+        let drains = count > 0 && change.grant.len() == count;
+        Ok((Some(change), drains))
+    }
+
+    /// Persists a change, applies it to the plan and updates the affected agents.
+    async fn commit_change(&self, plan: &Plan, change: AssignmentChange) -> Result<(), StoreError> {
+        let id = change.assignment.id;
+        let entry = audit_entry(plan, &change);
+        let Some(updated) = self.store.change_assignment(change.clone(), entry).await? else {
+            self.configs.peers.reload_requested.notify_one();
+            return Ok(());
+        };
+        tracing::info!(
+            assignment = id.0,
+            state = %updated.state,
+            released = change.grant.len(),
+            "assignment {id}: {}", describe(&change)
+        );
+        let mut next = plan.clone();
+        next.apply(&change, updated);
+        next.load_revisions(&self.store).await?;
+        let is_reordered = next.withdrawn != plan.withdrawn;
+        self.configs.set_plan(next);
+        self.hub.assignments_changed([id]);
+        match change.settle || change.revert {
+            _ if is_reordered => Configs::decide_all(&self.server).await,
+            true => Configs::refresh_all(&self.server, id).await,
+            false => {
+                let granted = change.grant.iter().filter_map(|(uid, _)| self.server.agents().get(*uid));
+                Configs::refresh_some(&self.server, granted.collect(), id).await;
+            }
+        }
+        Ok(())
+    }
+}

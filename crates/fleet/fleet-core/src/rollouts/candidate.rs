@@ -1,0 +1,40 @@
+//! Renders the files that a change would give a live agent, with its layers and values, so that the agent can validate
+//! them in advance.
+
+use agent_config::ConfigFiles;
+use fleet_model::Slot;
+use fleet_model::assignment::{Desired, DesiredSource};
+use model::{AssignmentId, Attributes};
+use opamp_proto::wire::AgentConfigMap;
+
+use super::Plan;
+use crate::configs::ConfigTracker;
+use crate::opamp::LiveAgent;
+use crate::plan::compose::Composition;
+use crate::plan::stack::Stack;
+
+/// Renders what the agent would get if the assignment's rollout released it now.
+pub(super) fn of_target(plan: &Plan, agent: &LiveAgent, id: AssignmentId) -> Result<AgentConfigMap, String> {
+    let found = plan.assignment(id).and_then(|one| Some((one.slot, one.target?)));
+    let ((slot, target), uid) = (found.ok_or("the rollout has ended")?, agent.instance_uid());
+    let (attributes, placed) = (attributes(agent), agent.data().config_tracker());
+    let plain = Stack::plain(Desired::Revision(DesiredSource::Assignment(id), target));
+    let stack = placed.as_ref().and_then(|placed| placed.stack.as_deref());
+    let stack = stack.or((slot == Slot::Config).then_some(&plain)).ok_or("it no longer has the layer")?;
+    Ok(stack.render(plan, (uid, &attributes), Some((slot, target)))?.to_wire())
+}
+
+/// Renders what the agent would get from these files alone.
+pub(super) fn of_files(
+    plan: &Plan,
+    agent: &LiveAgent,
+    files: &ConfigFiles,
+) -> Result<AgentConfigMap, String> {
+    let composition = std::sync::Arc::new(Composition::of(plan, &[files], true)?);
+    Ok(composition.render(&plan.secrets, plan.labels(agent.instance_uid()), &attributes(agent))?.to_wire())
+}
+
+fn attributes(agent: &LiveAgent) -> Attributes {
+    let placed = agent.data().config_tracker();
+    agent.read(|session| placed.as_deref().unwrap_or(&ConfigTracker::new()).attributes(session))
+}

@@ -1,0 +1,62 @@
+//! Tracks agents that disconnect gracefully during a running or paused rollout, such as replaced pods. They do not
+//! count as failures.
+
+use std::collections::HashMap;
+
+use fleet_model::AssignmentState;
+use model::UnixMillis;
+use opamp_proto::InstanceUid;
+use server_base::{clock, lock};
+
+use super::Rollouts;
+use crate::configs::Configs;
+use crate::configs::mirror::Departure;
+use crate::opamp::LiveAgent;
+use crate::peers::Uid;
+use crate::plan::Plan;
+
+/// The departures of one assignment.
+#[derive(Debug, Default)]
+pub(super) struct Departures {
+    /// The released agents that have not come back, and when they left.
+    pub(super) released: HashMap<InstanceUid, UnixMillis>,
+    /// How many others have left since `started`.
+    pub(super) others: u64,
+    started: UnixMillis,
+}
+
+impl Configs {
+    /// Records the graceful disconnect of a local agent.
+    pub(crate) fn departed(&self, agent: &LiveAgent) {
+        for one in self.plan().assignments() {
+            if matches!(one.state, AssignmentState::Rolling | AssignmentState::Paused)
+                && self.tracked(agent, one.slot).is_some_and(|it| it.desired.assignment() == Some(one.id))
+            {
+                lock(&self.relay.departures).push((one.id, Uid(agent.instance_uid()), clock::now()));
+            }
+        }
+    }
+}
+
+impl Rollouts {
+    pub(super) fn record_departures(&mut self, plan: &Plan, new: Vec<Departure>) {
+        self.departures.retain(|id, known| {
+            let Some(one) = plan.assignment(*id).filter(|one| one.target.is_some()) else { return false };
+            if known.started != one.rollout_started {
+                known.started = one.rollout_started;
+                known.others = 0;
+            }
+            true
+        });
+        for (id, Uid(uid), at) in new {
+            let Some(started) = plan.assignment(id).map(|one| one.rollout_started) else { continue };
+            let known =
+                self.departures.entry(id).or_insert_with(|| Departures { started, ..Default::default() });
+            if plan.grant(id, uid).is_some() || self.running.get(&id).is_some_and(|(_, it)| it.has(uid)) {
+                known.released.insert(uid, at);
+            } else {
+                known.others += 1;
+            }
+        }
+    }
+}

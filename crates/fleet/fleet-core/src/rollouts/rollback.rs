@@ -1,0 +1,60 @@
+//! Completes an automatic rollback. A rollback starts with one transaction that marks the grants as reverted. From then
+//! on each agent's desired revision is its previous one, so a server crash interrupts only this wait.
+
+use fleet_model::assignment::rollout::APPLY_TIMEOUT;
+use fleet_model::assignment::{ApplyStatus, SlotContent};
+use fleet_model::{Assignment, AssignmentState};
+use fleet_store::AssignmentChange;
+use model::{AssignmentId, UnixMillis};
+use server_base::clock;
+use store::StoreError;
+
+use super::Rollouts;
+use super::candidates::STAGED_RECONNECT_GRACE;
+use crate::plan::Plan;
+
+impl Rollouts {
+    /// How many agents are back on their previous revision, and how many are still awaited.
+    pub(super) fn rollback_progress(
+        &self,
+        plan: &Plan,
+        assignment: &Assignment,
+        now: UnixMillis,
+    ) -> (u64, u64) {
+        let just_restarted =
+            assignment.updated_at < self.started && now.since(self.started) < STAGED_RECONNECT_GRACE;
+        let (mut back, mut awaited) = (0, 0);
+        for (uid, grant) in plan.reverted(assignment) {
+            if grant.previous == SlotContent::Unknown && assignment.settled.is_none() {
+                continue;
+            }
+            let agent = self.configs.observe(&self.server, assignment, uid, false);
+            match agent.filter(|agent| !agent.silent).and_then(|agent| agent.standing()) {
+                Some(ApplyStatus::Applied) => back += 1,
+                Some(ApplyStatus::Applying | ApplyStatus::Waiting) => awaited += 1,
+                Some(ApplyStatus::Failed | ApplyStatus::Unanswered) => {}
+                // It is offered its previous revision when it reconnects.
+                None => awaited += u64::from(just_restarted),
+            }
+        }
+        (back, awaited)
+    }
+
+    /// Ends a rollback once its connected agents have answered.
+    pub(super) async fn finish_rollback(&self, id: AssignmentId) -> Result<(), StoreError> {
+        let _changing = self.configs.changing.lock().await;
+        let (plan, now) = (self.configs.plan(), clock::now());
+        let Some(assignment) = plan.assignment(id).filter(|one| one.state == AssignmentState::RollingBack)
+        else {
+            return Ok(());
+        };
+        let is_overdue = now.since(assignment.updated_at.max(self.started)) >= APPLY_TIMEOUT;
+        if !is_overdue
+            && (!self.is_synced(assignment) || self.rollback_progress(&plan, assignment, now).1 > 0)
+        {
+            return Ok(());
+        }
+        let to = Assignment { state: AssignmentState::RolledBack, updated_at: now, ..assignment.clone() };
+        self.commit_change(&plan, AssignmentChange::of(to)).await
+    }
+}

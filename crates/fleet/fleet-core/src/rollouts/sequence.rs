@@ -1,0 +1,92 @@
+//! Serialises the rollouts of a base and its layers. An agent is in the open stage of only one at a time, and is
+//! subject to the gates of the one that released it last.
+
+use fleet_model::assignment::rollout::Phase;
+use fleet_model::assignment::{FaultKind, Grant};
+use fleet_model::{Assignment, AssignmentState};
+use model::UnixMillis;
+use opamp_proto::InstanceUid;
+
+use super::Rollouts;
+use crate::plan::Plan;
+
+/// The assignments whose grants change other parts of the same agents' configuration.
+pub(super) fn neighbours<'p>(plan: &'p Plan, of: &Assignment) -> Vec<&'p Assignment> {
+    let is_neighbour = |one: &&Assignment| {
+        of.slot.is_config() && one.slot.is_config() && one.slot != of.slot && one.target.is_some()
+    };
+    plan.assignments().iter().filter(is_neighbour).collect()
+}
+
+/// Whether another rollout has released an agent since this grant, which had passed its stage by then.
+pub(super) fn is_handed_over(
+    plan: &Plan,
+    neighbours: &[&Assignment],
+    uid: InstanceUid,
+    grant: &Grant,
+) -> bool {
+    let is_later = |one: &&Assignment| {
+        one.settled != one.target && plan.grant(one.id, uid).is_some_and(|it| it.at > grant.at)
+    };
+    grant.failure.is_none() && neighbours.iter().any(is_later)
+}
+
+/// Whether an agent runs a revision that has failed on it, or that stopped its rollout in this agent's stage.
+fn is_affected_by_failure(plan: &Plan, by: &Assignment, uid: InstanceUid) -> bool {
+    let is_stopped = by.pause.as_ref().is_some_and(|fault| fault.kind != FaultKind::Operator);
+    plan.grant(by.id, uid).is_some_and(|grant| {
+        !grant.reverted
+            && !grant.forgiven
+            && (grant.failure.is_some() || (is_stopped && grant.batch == by.batches))
+    })
+}
+
+impl Rollouts {
+    /// Returns a predicate for whether another rollout is still testing an agent or rolling it back.
+    pub(super) fn busy<'a>(
+        &'a self,
+        plan: &'a Plan,
+        assignment: &Assignment,
+        now: UnixMillis,
+    ) -> impl Fn(InstanceUid) -> bool + use<'a> {
+        let machine = |one: &'a Assignment| {
+            let rollout = self.running.get(&one.id).map(|(_, rollout)| rollout);
+            let phase = rollout.and_then(|rollout| rollout.status(now).phase);
+            (one, rollout, phase.is_some_and(|phase| phase != Phase::AwaitingApproval))
+        };
+        let others: Vec<_> = neighbours(plan, assignment).into_iter().map(machine).collect();
+        move |uid| {
+            others.iter().any(|(one, rollout, is_open)| {
+                let is_known = rollout.is_some_and(|rollout| rollout.has(uid));
+                match (one.state, plan.grant(one.id, uid)) {
+                    (AssignmentState::RollingBack, Some(grant)) => grant.reverted,
+                    // A state machine learns of its new stage in the next iteration.
+                    (AssignmentState::Rolling, Some(grant)) => {
+                        !grant.reverted && grant.batch == one.batches && (*is_open || !is_known)
+                    }
+                    (AssignmentState::Rolling, None) => *is_open && is_known,
+                    _ => false,
+                }
+            })
+        }
+    }
+
+    /// Removes candidates affected by another rollout's failure and sorts busy ones last. Returns `None` if the rollout
+    /// must wait, because it has not been tried on any agent and no candidate is left.
+    pub(super) fn sequence(
+        &self,
+        plan: &Plan,
+        assignment: &Assignment,
+        mut candidates: Vec<(InstanceUid, bool)>,
+        now: UnixMillis,
+    ) -> Option<Vec<(InstanceUid, bool)>> {
+        let others = neighbours(plan, assignment);
+        if others.is_empty() || candidates.is_empty() {
+            return Some(candidates);
+        }
+        candidates.retain(|(uid, _)| !others.iter().any(|one| is_affected_by_failure(plan, one, *uid)));
+        let is_busy = self.busy(plan, assignment, now);
+        candidates.sort_by_cached_key(|(uid, _)| is_busy(*uid));
+        (!candidates.is_empty() || assignment.batches > 0).then_some(candidates)
+    }
+}

@@ -1,0 +1,226 @@
+//! The changes made by rollout steps, and their audit entries and log messages.
+
+use fleet_model::assignment::delivery::{SIGNALS, Scope, Verdict, bit};
+use fleet_model::assignment::rollout::{APPLY_TIMEOUT, RESTART_LOOP};
+use fleet_model::assignment::strategy::OnFailure;
+use fleet_model::assignment::{ApprovalState, Fault, FaultKind};
+use fleet_model::health::unhealthy_components;
+use fleet_model::{Assignment, AssignmentState};
+use fleet_store::AssignmentChange;
+use model::{AssignmentId, RevisionId, UnixMillis};
+use opamp_proto::wire::{ComponentHealth, Message as _};
+use opamp_proto::{InstanceUid, Part};
+use serde_json::json;
+use store::webhooks::{Event, EventKind};
+use store::{AuditEntry, StoreError};
+
+use super::Rollouts;
+use crate::assignments::audit_json;
+use crate::configs::config_tracker::sanitize_text;
+use crate::plan::Plan;
+
+/// Maximum number of agents listed by name in a message or audit entry.
+const MAX_NAMED_AGENTS: usize = 5;
+
+impl Rollouts {
+    /// Pauses a rollout, or rolls it back.
+    pub(super) async fn stop(
+        &self,
+        plan: &Plan,
+        assignment: &Assignment,
+        fault: Fault,
+        now: UnixMillis,
+    ) -> Result<AssignmentChange, StoreError> {
+        let detail = match fault.kind {
+            _ if !fault.text.is_empty() => Some(fault.text.clone()),
+            FaultKind::HealthLost => self.unhealthy_component(plan, assignment, fault.agent).await?,
+            FaultKind::Left => Some(self.describe_departures(assignment, now).await?),
+            _ => None,
+        };
+        let live =
+            |uid| Some(self.configs.observe(&self.server, assignment, uid, false)?.tracked?.place.reason);
+        let reported_reason = detail.or_else(|| {
+            let uid =
+                fault.agent.filter(|_| matches!(fault.kind, FaultKind::Failed | FaultKind::NoAnswer))?;
+            self.faults.get(&(uid, assignment.slot)).cloned().or_else(|| live(uid))
+        });
+        let rollout = self.running.get(&assignment.id).map(|(_, rollout)| rollout);
+        let mut text = reported_reason.filter(|text| !text.is_empty()).unwrap_or_else(|| match fault.kind {
+            FaultKind::HealthLost => "it was healthy and became unhealthy".to_owned(),
+            FaultKind::Failed => "it failed to apply the configuration and reported no reason".to_owned(),
+            FaultKind::RestartLoop => format!("it restarted {RESTART_LOOP} times after the update"),
+            FaultKind::Disconnected => "it disconnected after the update and has not come back".to_owned(),
+            FaultKind::Telemetry => {
+                match rollout.zip(fault.agent).and_then(|(rollout, uid)| rollout.verdict(uid)) {
+                    Some(Verdict::Failing(symptom, scope)) => {
+                        symptom.describe().to_owned() + &self.scope_name(fault.agent, scope)
+                    }
+                    _ => "it stopped delivering".to_owned(),
+                }
+            }
+            _ => self.no_answer(assignment.id, fault.agent),
+        });
+        if let Some(status) = rollout.map(|rollout| rollout.status(now)).filter(|status| status.allowed > 0) {
+            let (failed, released, allowed) = (status.failed, status.released, status.allowed);
+            text += &format!(
+                "; {failed} of {released} released agents failed, with a failure budget of {allowed}"
+            );
+        }
+        // A revision that is already settled has no previous one to return to.
+        let revert = assignment.rollout_strategy.on_failure == Some(OnFailure::Rollback)
+            && assignment.settled != assignment.target;
+        let state = if revert { AssignmentState::RollingBack } else { AssignmentState::Paused };
+        let to =
+            Assignment { state, pause: Some(Fault { text, ..fault }), updated_at: now, ..assignment.clone() };
+        Ok(AssignmentChange { revert, event: event(plan, &to), ..AssignmentChange::of(to) })
+    }
+
+    /// Names the component that became unhealthy, if the agent as a whole has not.
+    async fn unhealthy_component(
+        &self,
+        plan: &Plan,
+        assignment: &Assignment,
+        agent: Option<InstanceUid>,
+    ) -> Result<Option<String>, StoreError> {
+        let Some(uid) = agent else { return Ok(None) };
+        let before =
+            plan.grant(assignment.id, uid).and_then(|grant| grant.baseline).map_or(0, |it| it.unhealthy);
+        let stored = self.store.get_agent(uid).await?;
+        let health =
+            stored.and_then(|agent| ComponentHealth::decode(agent.parts.get(Part::Health)?.clone()).ok());
+        let mut paths = health.iter().filter(|root| root.healthy).flat_map(unhealthy_components);
+        let path = paths.find(|path| bit(&[path]) & before == 0);
+        Ok(path.map(|path| sanitize_text(&format!("its component {path} became unhealthy"))))
+    }
+
+    /// The signal or exporter in parentheses. Only the server that holds an agent knows its exporters.
+    fn scope_name(&self, agent: Option<InstanceUid>, scope: Scope) -> String {
+        let name = match scope {
+            Scope::Agent => None,
+            Scope::Signal(index) => Some(SIGNALS[index].to_owned()),
+            Scope::Exporter(bit) => agent.and_then(|uid| {
+                self.configs
+                    .telemetry
+                    .read(uid, |it| it.exporter(bit).map(|(id, signal)| format!("{signal} to {id}")))?
+            }),
+        };
+        name.map(|name| format!(" ({})", sanitize_text(&name))).unwrap_or_default()
+    }
+
+    /// Describes the agents that disconnected, by name.
+    async fn describe_departures(
+        &self,
+        assignment: &Assignment,
+        now: UnixMillis,
+    ) -> Result<String, StoreError> {
+        let rollout = self.running.get(&assignment.id);
+        let (unanswered, early) =
+            rollout.map(|(_, it)| (it.left(now), it.departed_untested(now))).unwrap_or_default();
+        let (left, summary) = match early.len() > unanswered.len() {
+            true => (early, "the revision may shut agents down; these left soon after the update".to_owned()),
+            false => {
+                let batch = assignment.batches;
+                (
+                    unanswered,
+                    format!(
+                        "no agent in batch {batch} applied the configuration; they disconnected before responding"
+                    ),
+                )
+            }
+        };
+        let mut names = Vec::new();
+        for uid in left.iter().take(MAX_NAMED_AGENTS) {
+            let facts = self.store.get_agent(*uid).await?.map(|agent| agent.summary.facts);
+            let name = facts.and_then(|facts| [facts.host, facts.name].into_iter().find(|it| !it.is_empty()));
+            names.push(name.unwrap_or_else(|| uid.to_string()));
+        }
+        let more = match left.len().saturating_sub(names.len()) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        Ok(format!("{summary}: {}{more}", names.join(", ")))
+    }
+
+    fn no_answer(&self, id: AssignmentId, agent: Option<InstanceUid>) -> String {
+        let rollout = self.running.get(&id).map(|(_, rollout)| rollout).zip(agent);
+        let timeout = rollout.map_or(APPLY_TIMEOUT, |(rollout, agent)| rollout.response_timeout(agent));
+        format!("it did not respond within {} minutes", timeout.as_secs() / 60)
+    }
+}
+
+/// Builds the webhook event for a stopped rollout.
+pub(super) fn event(plan: &Plan, to: &Assignment) -> Option<Event> {
+    let (known, fault) = (plan.revision(to.target?)?, to.pause.as_ref()?);
+    let (kind, summary) = match to.state {
+        AssignmentState::RollingBack => (EventKind::RolloutRolledBack, "rolled back"),
+        _ => (EventKind::RolloutPaused, "paused"),
+    };
+    let (name, revision) = (&known.config, known.number);
+    let reason = format!("{}: {}", fault.kind.as_str(), plan.secrets.mask(&fault.text));
+    Some(Event {
+        kind,
+        text: format!("Rollout of {name} revision {revision} {summary}: {reason}"),
+        data: json!({ "assignment": to.id.to_string(), "name": name, "revision": revision, "reason": reason }),
+    })
+}
+
+pub(super) fn finish(assignment: &Assignment, target: RevisionId, now: UnixMillis) -> AssignmentChange {
+    let assignment = Assignment {
+        state: AssignmentState::Done,
+        settled: Some(target),
+        target: None,
+        pause: None,
+        updated_at: now,
+        ..assignment.clone()
+    };
+    AssignmentChange { settle: true, ..AssignmentChange::of(assignment) }
+}
+
+/// Builds the audit entry for a change made by the rollout itself.
+pub(super) fn audit_entry(plan: &Plan, change: &AssignmentChange) -> AuditEntry {
+    let to = &change.assignment;
+    let action = match to.state {
+        AssignmentState::Done => "assignment.done",
+        AssignmentState::Paused => "assignment.pause",
+        AssignmentState::RollingBack => "assignment.rollback",
+        AssignmentState::RolledBack => "assignment.rolled-back",
+        _ if !change.grant.is_empty() => "assignment.release",
+        _ if plan.assignment(to.id).is_some_and(|from| from.approval != to.approval) => {
+            "assignment.await-approval"
+        }
+        _ => "assignment.failure",
+    };
+    let before = plan.assignment(to.id).map(|from| audit_json(plan, from));
+    let mut after = audit_json(plan, to);
+    after["released"] = change.grant.len().into();
+    if !change.failed.is_empty() {
+        let named = change
+            .failed
+            .iter()
+            .take(MAX_NAMED_AGENTS)
+            .map(|(uid, kind)| (uid.to_string(), json!(kind.as_str())));
+        after["failed"] = change.failed.len().into();
+        after["failed_agents"] = named.collect();
+    }
+    AuditEntry::of_system(to.updated_at, action, format!("assignment/{}", to.id)).with(before, Some(after))
+}
+
+pub(super) fn describe(change: &AssignmentChange) -> String {
+    let (assignment, released) = (&change.assignment, change.grant.len());
+    match (assignment.state, &assignment.pause) {
+        (AssignmentState::Rolling, _) if released > 0 => {
+            format!("batch {} with {released} agents", assignment.batches)
+        }
+        (AssignmentState::Rolling, _)
+            if change.failed.is_empty() && assignment.approval == ApprovalState::Pending =>
+        {
+            "awaiting approval".to_owned()
+        }
+        (AssignmentState::Rolling, _) => format!("{} agents failed, within the budget", change.failed.len()),
+        (state @ (AssignmentState::Paused | AssignmentState::RollingBack), Some(fault)) => {
+            let agent = fault.agent.map(|uid| format!(" on agent {uid}")).unwrap_or_default();
+            format!("{state}, {}{agent}: {}", fault.kind.as_str(), fault.text)
+        }
+        (state, _) => state.to_string(),
+    }
+}

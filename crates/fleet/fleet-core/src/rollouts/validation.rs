@@ -1,0 +1,189 @@
+//! Validation on a real agent: a Muster supervisor runs its validation command on a candidate configuration. Runs on an
+//! operator's request and before a rollout's first stage.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use agent_config::{ConfigFile, ConfigFiles};
+use fleet_api::commands::Validation;
+use fleet_api::configs::NewFile;
+use fleet_model::Assignment;
+use fleet_model::assignment::{Fault, FaultKind};
+use model::{AssignmentId, UnixMillis};
+use opamp_proto::{InstanceUid, wire};
+use opamp_server::Server;
+use serde::{Deserialize, Serialize};
+use server_base::http::problem::ApiError;
+use tokio::sync::oneshot;
+
+use super::{Rollouts, candidate};
+use crate::configs::Configs;
+use crate::configs::config_tracker::sanitize_text;
+use crate::opamp::{Endpoint, LiveAgent};
+use crate::peers::{TIMEOUT, Uid, route, wrap};
+use crate::plan::Plan;
+
+/// Timeout for an agent's response. A polling agent gets the request within 30 s by default.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
+/// Number of agents that must reject a revision, if that many are available. A single rejection may be a local fault.
+const REJECTION_QUORUM: usize = 3;
+
+/// Asks a server to validate a candidate on the first listed agent that it holds and that supports validation.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Validate {
+    agents: Vec<Uid>,
+    candidate: Candidate,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Candidate {
+    Target(AssignmentId),
+    Files(Vec<NewFile>),
+}
+
+/// The agent that was asked, and its verdict if it responded.
+pub(crate) type Validated = (Uid, Option<Result<(), String>>);
+
+/// Each rollout's validation, with the rollout's start time. Once it has ended, resuming the rollout overrides its
+/// result.
+pub(super) type Validations =
+    std::collections::HashMap<AssignmentId, (UnixMillis, Option<oneshot::Receiver<Outcome>>)>;
+
+/// Status of a rollout's validation.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Pending,
+    /// The number of agents that accepted the revision, or 0 if none could be asked.
+    Passed(u64),
+    Rejected(Fault),
+}
+
+fn check_files(plan: &Plan, files: &[NewFile]) -> Result<ConfigFiles, String> {
+    let files =
+        files.iter().map(|it| ConfigFile::new(it.name.as_str(), it.content_type.clone(), it.body.as_str()));
+    let files = ConfigFiles::try_new(files).map_err(|error| error.to_string())?;
+    plan.secrets.check(&files).map(|()| files).map_err(|problem| problem.message)
+}
+
+impl Candidate {
+    /// What an agent would be offered.
+    fn config(&self, plan: &Plan, agent: &LiveAgent) -> Result<wire::AgentConfigMap, String> {
+        match self {
+            Self::Files(files) => candidate::of_files(plan, agent, &check_files(plan, files)?),
+            Self::Target(id) => candidate::of_target(plan, agent, *id),
+        }
+    }
+}
+
+fn capable(server: &Server<Endpoint>, uid: Uid) -> Option<Arc<LiveAgent>> {
+    server.agents().get(uid.0).filter(|agent| {
+        let data = agent.data();
+        data.validates.load(Ordering::Relaxed) && data.is_approved() && !data.is_silent()
+    })
+}
+
+impl Configs {
+    /// `None` if this server holds no agent that can validate.
+    pub(crate) async fn validate_here(server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
+        let (endpoint, plan) = (server.handler(), server.handler().configs.plan());
+        let agent = request.agents.iter().find_map(|uid| capable(server, *uid))?;
+        let config = match request.candidate.config(&plan, &agent) {
+            Ok(config) => config,
+            Err(reason) => return Some((Uid(agent.instance_uid()), Some(Err(reason)))),
+        };
+        let verdict = endpoint.custom_messages.validate(&agent, config, RESPONSE_TIMEOUT).await;
+        let masked = |error: String| sanitize_text(&plan.secrets.scrubber.text(&error));
+        Some((Uid(agent.instance_uid()), verdict.map(|verdict| verdict.map_err(masked))))
+    }
+
+    async fn validate(&self, server: &Server<Endpoint>, request: &Validate) -> Option<Validated> {
+        let mut found = Self::validate_here(server, request).await;
+        for peer in self.peers.cluster.peers() {
+            if found.is_none() {
+                let response =
+                    self.peers.cluster.call(&peer, route::VALIDATE, request, RESPONSE_TIMEOUT + TIMEOUT);
+                found = response.await.ok().flatten();
+            }
+        }
+        found
+    }
+
+    /// Validates unsaved files on one of the given agents.
+    pub async fn validate_files(
+        &self,
+        server: &Server<Endpoint>,
+        agents: Vec<InstanceUid>,
+        files: Vec<NewFile>,
+    ) -> Result<Validation, ApiError> {
+        check_files(&self.plan(), &files)
+            .map_err(|reason| ApiError::unprocessable(Some("files".to_owned()), reason))?;
+        let request = Validate { agents: wrap(agents), candidate: Candidate::Files(files) };
+        let no_validator = "no connected agent that matches the selector can validate; that takes `muster supervisor` with \
+                      accepts_remote_config and a validation command";
+        let (Uid(uid), verdict) =
+            self.validate(server, &request).await.ok_or_else(|| ApiError::conflict(no_validator))?;
+        let timed_out =
+            format!("agent {uid} did not respond within {RESPONSE_TIMEOUT:?}, or the files exceed 1 MiB");
+        let error = verdict.ok_or_else(|| ApiError::conflict(timed_out))?.err();
+        let host = self.store.get_agent(uid).await?.map(|agent| agent.summary.facts.host);
+        let validation = Validation {
+            instance_uid: uid.to_string(),
+            host: host.filter(|host| !host.is_empty()),
+            valid: error.is_none(),
+            error,
+        };
+        Ok(validation)
+    }
+
+    async fn validate_target(&self, server: &Server<Endpoint>, mut request: Validate) -> Outcome {
+        let mut outcome = Outcome::Passed(0);
+        for _ in 0..REJECTION_QUORUM {
+            let Some((uid, Some(verdict))) = self.validate(server, &request).await else { break };
+            let Err(error) = verdict else { return Outcome::Passed(1) };
+            let text = format!("it rejected the revision in advance, so no agent was offered it: {error}");
+            outcome = Outcome::Rejected(Fault { kind: FaultKind::Failed, agent: Some(uid.0), text });
+            request.agents.retain(|other| *other != uid);
+        }
+        outcome
+    }
+}
+
+impl Rollouts {
+    /// Starts or polls the validation that precedes the first stage. It runs in a separate task.
+    pub(super) fn validation(
+        &mut self,
+        assignment: &Assignment,
+        candidates: &[(InstanceUid, bool)],
+    ) -> Outcome {
+        if assignment.batches > 0 || !assignment.slot.is_config() {
+            return Outcome::Passed(0);
+        }
+        let known =
+            self.validations.get_mut(&assignment.id).filter(|(at, _)| *at == assignment.rollout_started);
+        if let Some((_, running)) = known {
+            let outcome = match running.as_mut().map(oneshot::Receiver::try_recv) {
+                Some(Err(oneshot::error::TryRecvError::Empty)) => return Outcome::Pending,
+                Some(Ok(outcome)) => outcome,
+                _ => Outcome::Passed(0),
+            };
+            *running = None;
+            return outcome;
+        }
+        let agents = wrap(candidates.iter().map(|(uid, _)| *uid));
+        let (server, configs) = (self.server.clone(), self.configs.clone());
+        if configs.peers.cluster.peers().is_empty()
+            && agents.iter().all(|uid| capable(&server, *uid).is_none())
+        {
+            return Outcome::Passed(0);
+        }
+        let (request, (sender, outcome)) =
+            (Validate { agents, candidate: Candidate::Target(assignment.id) }, oneshot::channel());
+        tokio::spawn(async move {
+            let _ = sender.send(configs.validate_target(&server, request).await);
+            configs.wake.notify_one();
+        });
+        self.validations.insert(assignment.id, (assignment.rollout_started, Some(outcome)));
+        Outcome::Pending
+    }
+}

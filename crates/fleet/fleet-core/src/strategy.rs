@@ -1,0 +1,34 @@
+//! Renders rollout strategies for the API and the audit log.
+
+use fleet_api::assignments::RolloutStrategy;
+use fleet_model::assignment::Strategy;
+
+/// Converts a strategy to its API type, with only the fields that are set.
+pub fn json(strategy: &Strategy) -> RolloutStrategy {
+    RolloutStrategy {
+        soak_seconds: strategy.soak_seconds,
+        later_soak_seconds: strategy.later_soak_seconds,
+        stages: strategy.stages.as_ref().map(|stages| stages.iter().copied().map(u32::from).collect()),
+        canary: strategy.canary.clone(),
+        approval: strategy.approval.map(String::from),
+        failure_budget: strategy.failure_budget.map(|budget| budget.to_string()),
+        on_failure: strategy.on_failure.map(String::from),
+        telemetry_gate: strategy.telemetry_gate,
+    }
+}
+
+/// Like `json`, but fills in the defaults for a batch size of `percent`.
+pub fn in_effect(strategy: &Strategy, percent: u8) -> RolloutStrategy {
+    let (first, later) = strategy.soaks(percent);
+    json(&strategy.clone().over(&Strategy {
+        soak_seconds: Some(first.as_secs()),
+        later_soak_seconds: Some(later.as_secs()),
+        stages: Some(Vec::new()),
+        canary: Some(String::new()),
+        approval: Some(Default::default()),
+        failure_budget: Some(strategy.budget()),
+        on_failure: Some(Default::default()),
+        telemetry_gate: Some(true),
+        record: None,
+    }))
+}

@@ -1,0 +1,41 @@
+//! Queue of agents whose trust record must be rechecked, immediately or at a deadline.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Mutex;
+
+use fleet_model::trust::Presented;
+use model::UnixMillis;
+use opamp_proto::InstanceUid;
+use server_base::lock;
+
+/// A validated CSR: its public key, and what its sender authenticated with.
+pub(super) type Request = (Vec<u8>, Presented);
+
+/// At most one entry per agent.
+#[derive(Debug, Default)]
+pub(super) struct Queue(Mutex<Entries>);
+
+#[derive(Debug, Default)]
+struct Entries {
+    by_time: BTreeSet<(UnixMillis, InstanceUid)>,
+    by_agent: HashMap<InstanceUid, (UnixMillis, Option<Request>)>,
+}
+
+impl Queue {
+    /// Schedules an agent. The earlier time and the later CSR win.
+    pub(super) fn push(&self, uid: InstanceUid, at: UnixMillis, csr: Option<Request>) {
+        let mut entries = lock(&self.0);
+        let (before, older) = entries.by_agent.remove(&uid).unwrap_or((at, None));
+        entries.by_time.remove(&(before, uid));
+        entries.by_time.insert((at.min(before), uid));
+        entries.by_agent.insert(uid, (at.min(before), csr.or(older)));
+    }
+
+    /// Takes an agent that is due.
+    pub(super) fn pop(&self, now: UnixMillis) -> Option<(InstanceUid, Option<Request>)> {
+        let mut entries = lock(&self.0);
+        entries.by_time.first().filter(|(at, _)| *at <= now)?;
+        let (_, uid) = entries.by_time.pop_first()?;
+        Some((uid, entries.by_agent.remove(&uid)?.1))
+    }
+}

@@ -1,0 +1,173 @@
+//! The background task that advances connected agents' records: it applies approval rules, issues and renews
+//! credentials, and retires replaced ones. A credential is committed before it is offered.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fleet_model::trust::{Presented, Record};
+use fleet_store::Store;
+use model::{Attributes, UnixMillis};
+use opamp_proto::wire::{self, Message};
+use opamp_proto::{InstanceUid, Part};
+use opamp_server::Server;
+use serde_json::json;
+use server_base::tasks::every;
+use server_base::{clock, error_chain};
+use store::{AuditEntry, StoreError};
+
+use super::issuer::IssueError;
+use super::queue::Request;
+use super::sessions::accepts_credentials;
+use super::{Settings, Trust, changes};
+use crate::opamp::{Endpoint, LiveAgent};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Maximum number of agents per transaction. Signing runs on the store's writer thread.
+const BATCH_SIZE: usize = 64;
+/// How long an agent that reports APPLYING may still revert to its old credential.
+const TRIAL_PERIOD: Duration = Duration::from_secs(60);
+
+/// One queued agent.
+struct Job {
+    agent: Arc<LiveAgent>,
+    csr: Option<Request>,
+    /// Loaded only if there are approval rules to match.
+    attributes: Option<Attributes>,
+}
+
+pub(crate) async fn run(server: Server<Endpoint>) {
+    let trust = &server.handler().trust;
+    let mut timer = every(POLL_INTERVAL);
+    loop {
+        let now = clock::now();
+        let due: Vec<_> = std::iter::from_fn(|| trust.queue.pop(now)).take(BATCH_SIZE).collect();
+        if due.is_empty() {
+            timer.tick().await;
+        } else if let Err(error) = advance_all(&server, &due).await {
+            tracing::error!(
+                error = &error as &dyn std::error::Error,
+                "cannot update agent credentials; retrying"
+            );
+            // Another server may have created the same CA first.
+            let _ = super::remote::reload_settings(&server).await;
+            due.into_iter().for_each(|(uid, csr)| trust.queue.push(uid, now, csr));
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+/// Removes the records of forgotten agents, hourly.
+pub(crate) async fn prune(store: Store) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(3600)).await;
+        if let Err(error) = store.prune_trust(clock::now()).await {
+            tracing::warn!(error = %error_chain(&error), "cannot remove the trust records of forgotten agents");
+        }
+    }
+}
+
+async fn advance_all(
+    server: &Server<Endpoint>,
+    due: &[(InstanceUid, Option<Request>)],
+) -> Result<(), IssueError> {
+    let trust = &server.handler().trust;
+    let _changing = trust.changing.lock().await;
+    let mut jobs = HashMap::new();
+    for (uid, csr) in due {
+        let Some(agent) = server.agents().get(*uid) else { continue };
+        jobs.insert(*uid, Job { attributes: attributes(trust, &agent).await?, agent, csr: csr.clone() });
+    }
+    let (settings, tls, now) = (trust.settings.load_full(), trust.tls, clock::now());
+    let uids = jobs.keys().copied().collect();
+    let change = move |record: &mut Record| {
+        let (job, mut entries) = (&jobs[&record.uid], Vec::new());
+        let result = advance(record, job, (&settings, tls), now, &mut entries);
+        ((job.agent.clone(), result), entries)
+    };
+    let mut needs_ca = false;
+    for (record, (agent, result)) in trust.store.update_trust(uids, change).await? {
+        if let Some(until) = changes::refusal_deadline(&agent, &record).filter(|until| now < *until) {
+            trust.queue.push(record.uid, until, None);
+            continue;
+        }
+        trust.enforce(server, &agent, &record);
+        let next = match result {
+            Ok(()) => [record.next_deadline(now), trial_ends(&agent, now)].into_iter().flatten().min(),
+            Err(IssueError::NeedsCa) => {
+                needs_ca = true;
+                Some(now)
+            }
+            Err(error) => {
+                tracing::error!(agent = %record.uid, error = &error as &dyn std::error::Error, "cannot issue a credential");
+                if record.csr.is_some() {
+                    agent.send_error("the server could not sign the CSR".to_owned());
+                }
+                Some(now.after(TRIAL_PERIOD))
+            }
+        };
+        next.into_iter().for_each(|at| trust.queue.push(record.uid, at, None));
+    }
+    server.handler().hub.changed(due.iter().map(|(uid, _)| *uid));
+    if needs_ca {
+        changes::create_ca(server, AuditEntry::of_system(now, "client-ca.create", "client-ca")).await?;
+    }
+    Ok(())
+}
+
+fn advance(
+    record: &mut Record,
+    job: &Job,
+    (settings, tls): (&Settings, bool),
+    now: UnixMillis,
+    entries: &mut Vec<AuditEntry>,
+) -> Result<(), IssueError> {
+    let (uid, presented, policy) = (record.uid, job.agent.principal().presented, &settings.policy);
+    let entry =
+        |action, after| AuditEntry::of_system(now, action, format!("agent/{uid}")).with(None, Some(after));
+    if record.check(presented, now).is_err() {
+        return Ok(());
+    }
+    if trial_ends(&job.agent, now).is_none() {
+        record.confirm(presented);
+    }
+    if let Some((key, _)) = job.csr.as_ref().filter(|(_, sender)| *sender == presented) {
+        record.request(key, presented, policy);
+    }
+    if job.attributes.as_ref().is_some_and(|attributes| record.apply_rules(policy, attributes, now)) {
+        entries.push(entry("agent.approve", json!({ "by": record.decided_by })));
+    }
+    if let Some(order) = record.order(policy, tls, now).filter(|_| accepts_credentials(&job.agent)) {
+        let issued = settings.issuer.issue(uid, order, now)?;
+        let fingerprint = hex::encode(issued.fingerprint.0);
+        entries.push(entry("agent.issue", json!({ "kind": issued.kind(), "fingerprint": fingerprint })));
+        record.add(issued);
+    }
+    Ok(())
+}
+
+/// Returns the end of the agent's trial period for the credential that it connected with.
+fn trial_ends(agent: &LiveAgent, now: UnixMillis) -> Option<UnixMillis> {
+    let status: wire::ConnectionSettingsStatus = part(agent, Part::ConnectionSettingsStatus)?;
+    let applying = status.status == wire::ConnectionSettingsStatuses::Applying as i32;
+    let has_own = matches!(agent.principal().presented, Presented::Own { .. });
+    Some(agent.data().since().after(TRIAL_PERIOD)).filter(|ends| has_own && applying && now < *ends)
+}
+
+async fn attributes(trust: &Trust, agent: &LiveAgent) -> Result<Option<Attributes>, StoreError> {
+    if trust.settings.load().policy.rules.is_empty() {
+        return Ok(None);
+    }
+    let mut description: Option<wire::AgentDescription> = part(agent, Part::Description);
+    if description.is_none() {
+        // A session keeps only the hash of a long description.
+        let stored = trust.store.get_agent(agent.instance_uid()).await?;
+        description = stored.and_then(|row| Message::decode(&row.parts.get(Part::Description)?[..]).ok());
+    }
+    Ok(description.map(Attributes::from))
+}
+
+fn part<M: Message + Default>(agent: &LiveAgent, part: Part) -> Option<M> {
+    agent.read(|session| M::decode(session.part(part)?.whole()?).ok())
+}

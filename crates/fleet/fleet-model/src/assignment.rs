@@ -1,0 +1,232 @@
+//! Assignments decide which configuration an agent should run. An assignment binds a configuration to the agents that
+//! match a selector, and a rollout moves it from one revision to another in batches. This module is pure.
+//!
+//! This file defines the core types. `desired` computes what one agent gets, `standing` its progress, and `rollout`
+//! which agents are released next, according to a `strategy` and the gate in `delivery`. `store` persists the state,
+//! and `fleet` acts on it.
+
+use std::fmt;
+use std::str::FromStr;
+
+use model::selector::Selector;
+use model::time::UnixMillis;
+use model::{AssignmentId, ConfigId, RevisionId};
+
+pub mod apply_status;
+pub mod damper;
+pub mod delivery;
+pub mod desired;
+pub mod rollout;
+pub mod slot;
+pub mod strategy;
+
+pub use apply_status::{ApplyStatus, ConfigPlacement, ConfigState, ReportedStatus};
+pub use damper::Damper;
+pub use desired::{Desired, DesiredSource, desired};
+pub use rollout::{Fault, FaultKind, Rollout, Step};
+pub use slot::Slot;
+pub use strategy::Strategy;
+
+/// Default batch size, as a percentage of the agents.
+pub const DEFAULT_BATCH_PERCENT: u8 = 10;
+
+states! {
+    /// The state of an assignment.
+    pub enum AssignmentState {
+        /// A rollout is in progress.
+        Rolling = "rolling",
+        /// A rollout waits for an operator.
+        Paused = "paused",
+        /// Every agent gets the settled revision.
+        Done = "done",
+        /// A rollout was aborted. Agents that have the new revision keep it, and no others get it.
+        Aborted = "aborted",
+        /// The assignment is being removed. Its agents are offered the empty configuration.
+        Clearing = "clearing",
+        /// A gate failed, and the released agents are returning to their previous revisions.
+        RollingBack = "rolling back",
+        /// The rollback has finished. No other agents get the target.
+        RolledBack = "rolled back",
+    }
+}
+
+impl fmt::Display for AssignmentState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// Error from parsing an `AssignmentState`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("use rolling, paused, done, aborted, clearing, rolling back or rolled back")]
+pub struct UnknownState;
+
+impl FromStr for AssignmentState {
+    type Err = UnknownState;
+
+    fn from_str(text: &str) -> Result<Self, UnknownState> {
+        let text = text.replace(['_', '-'], " ");
+        Self::ALL.into_iter().find(|state| state.as_str() == text).ok_or(UnknownState)
+    }
+}
+
+/// Binds a configuration to the agents that match a selector.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Assignment {
+    pub id: AssignmentId,
+    /// The assigned configuration.
+    pub config: ConfigId,
+    /// The slot in which it competes with other assignments.
+    pub slot: Slot,
+    /// The agents that it applies to.
+    pub selector: Selector,
+    /// If two assignments match, the higher priority wins. On a tie, the older one wins.
+    pub priority: i32,
+    pub state: AssignmentState,
+    /// The revision for agents without a grant, or `None` until the first rollout finishes.
+    pub settled: Option<RevisionId>,
+    /// The revision being rolled out, or `None` if there is no rollout.
+    pub target: Option<RevisionId>,
+    /// Batch size as a percentage of the agents, 1 to 100.
+    pub batch_percent: u8,
+    /// The batch percentage of the current or last rollout, which may have been started with its own value.
+    pub rollout_percent: u8,
+    /// Number of agents per batch in the rollout.
+    pub batch_size: u64,
+    /// Number of batches released.
+    pub batches: u32,
+    /// The default strategy of its rollouts.
+    pub strategy: Strategy,
+    /// The strategy of the current or last rollout.
+    pub rollout_strategy: Strategy,
+    /// When that rollout started.
+    pub rollout_started: UnixMillis,
+    /// Whether an operator has approved its next stage.
+    pub approval: ApprovalState,
+    /// Why it is paused or was rolled back.
+    pub pause: Option<Fault>,
+    /// The user who created it.
+    pub created_by: String,
+    pub created_at: UnixMillis,
+    /// When an operator or the rollout last changed it.
+    pub updated_at: UnixMillis,
+    /// Incremented on every change.
+    pub version: u64,
+}
+
+impl Assignment {
+    /// Returns the revision that its agents should converge on: the target, or else the settled one.
+    pub fn goal(&self) -> Option<RevisionId> {
+        self.target.or(self.settled)
+    }
+}
+
+/// The approval of a rollout's next stage.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ApprovalState {
+    /// The current stage has not passed, or needs no approval.
+    #[default]
+    NotRequested,
+    /// The stage has passed, and the rollout is waiting for approval.
+    Pending,
+    /// An operator approved the next stage.
+    Approved,
+}
+
+/// What an agent has or had from the server in one slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum SlotContent {
+    /// This revision, which may belong to another resource.
+    Revision(RevisionId),
+    /// Nothing from the server: its own configuration or the empty one, no package, or no own telemetry.
+    Empty,
+    /// Something that the server cannot offer again.
+    Unknown,
+}
+
+impl SlotContent {
+    /// The revision, if it is one.
+    pub const fn revision(self) -> Option<RevisionId> {
+        if let Self::Revision(revision) = self { Some(revision) } else { None }
+    }
+}
+
+/// The record that a rollout released a revision to one agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Grant {
+    /// The released revision.
+    pub revision: RevisionId,
+    /// The batch that released it.
+    pub batch: u32,
+    /// Whether the agent was healthy at release.
+    pub was_healthy: bool,
+    /// Whether an operator resumed the rollout despite this agent's fault.
+    pub forgiven: bool,
+    pub at: UnixMillis,
+    /// What a rollback returns it to.
+    pub previous: SlotContent,
+    /// Whether it was rolled back, so that it should run `previous`.
+    pub reverted: bool,
+    /// The gate that it failed.
+    pub failure: Option<FaultKind>,
+    /// Its telemetry delivery before the release.
+    pub baseline: Option<delivery::Baseline>,
+}
+
+impl Grant {
+    /// Creates a grant with no previous state or baseline.
+    pub const fn new(revision: RevisionId, batch: u32, was_healthy: bool, at: UnixMillis) -> Self {
+        let (previous, forgiven, reverted) = (SlotContent::Unknown, false, false);
+        Self { revision, batch, was_healthy, forgiven, at, previous, reverted, failure: None, baseline: None }
+    }
+
+    /// Returns what the agent should run.
+    pub const fn content(&self) -> SlotContent {
+        if self.reverted { self.previous } else { SlotContent::Revision(self.revision) }
+    }
+
+    /// Whether the agent is part of a rollout to this revision.
+    pub fn is_for(&self, target: RevisionId) -> bool {
+        self.revision == target && !self.reverted
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// An assignment that matches all agents.
+    pub(crate) fn assignment(id: i64) -> Assignment {
+        Assignment {
+            id: AssignmentId(id),
+            config: ConfigId(1),
+            slot: Slot::Config,
+            selector: Selector::everything(),
+            priority: 0,
+            state: AssignmentState::Done,
+            settled: None,
+            target: None,
+            batch_percent: DEFAULT_BATCH_PERCENT,
+            batch_size: 1,
+            rollout_percent: 10,
+            batches: 0,
+            strategy: Strategy::default(),
+            rollout_strategy: Strategy::default(),
+            rollout_started: UnixMillis(0),
+            approval: ApprovalState::NotRequested,
+            pause: None,
+            created_by: "admin".to_owned(),
+            created_at: UnixMillis(0),
+            updated_at: UnixMillis(0),
+            version: 1,
+        }
+    }
+
+    #[test]
+    fn states_round_trip() {
+        for state in AssignmentState::ALL {
+            assert_eq!(state.as_str().parse(), Ok(state));
+        }
+        assert_eq!("over".parse::<AssignmentState>(), Err(UnknownState));
+    }
+}

@@ -1,0 +1,427 @@
+//! The state machine of one rollout.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use model::time::UnixMillis;
+use opamp_proto::InstanceUid;
+
+use super::released::{Gates, Incarnation, Released};
+use super::{APPLY_TIMEOUT, Coverage, Fault, FaultKind, Phase, Status, Step};
+use crate::assignment::delivery::{ControlGroup, Sample, Update, Verdict};
+use crate::assignment::strategy::{DEFAULT_SOAK, Record};
+use crate::assignment::{ApplyStatus, ApprovalState, Assignment, Grant, Slot, Strategy};
+
+/// Minimum number of graceful disconnects that can implicate a revision.
+const MIN_SUSPICIOUS_DEPARTURES: u64 = 3;
+
+/// A rollout in progress.
+#[derive(Debug, Clone, Default)]
+pub struct Rollout {
+    batch_size: u64,
+    /// How long to wait for disconnected agents. `None` waits indefinitely if the whole batch disconnected.
+    absence_timeout: Option<Duration>,
+    strategy: Strategy,
+    /// The soak times of the first stage and of later ones.
+    soaks: (Duration, Duration),
+    /// The last stage that was released.
+    stage: u32,
+    approval: ApprovalState,
+    /// Whether a stage has taken every candidate.
+    drained: bool,
+    record: Record,
+    /// How long the revision may intentionally buffer data.
+    hold: Duration,
+    /// Number of unreleased agents that disconnected gracefully.
+    others_departed: u64,
+    pub(super) released: HashMap<InstanceUid, Released>,
+}
+
+impl Rollout {
+    /// Creates a rollout with no soak and no released agents. `absence` is how long to wait for agents that disconnect
+    /// before responding; `None` waits indefinitely if the whole batch did.
+    pub fn new(batch_size: u64, absence: Option<Duration>) -> Self {
+        Self { batch_size: batch_size.max(1), absence_timeout: absence, ..Self::default() }
+    }
+
+    /// Copies the assignment's strategy and stage, which can change at any time.
+    pub fn configure(&mut self, assignment: &Assignment) {
+        self.strategy.clone_from(&assignment.rollout_strategy);
+        if assignment.slot == Slot::Telemetry {
+            // Such a rollout may move the metrics elsewhere.
+            self.strategy.telemetry_gate = Some(false);
+        }
+        self.soaks = self.strategy.soaks(assignment.rollout_percent);
+        self.batch_size = assignment.batch_size;
+        self.stage = assignment.batches;
+        self.approval = assignment.approval;
+        self.record = Record::of(assignment).unwrap_or_default();
+    }
+
+    /// Sets how long the telemetry gate lets the revision intentionally buffer data.
+    pub const fn set_hold(&mut self, hold: Duration) {
+        self.hold = hold;
+    }
+
+    /// Sets the background churn: the number of unreleased agents that disconnected gracefully since the start.
+    pub const fn set_others_departed(&mut self, count: u64) {
+        self.others_departed = count;
+    }
+
+    /// Sets whether a released agent disconnected gracefully.
+    pub fn set_departed(&mut self, uid: InstanceUid, departed: bool) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.departed = departed;
+        }
+    }
+
+    /// Records a connected agent's set of unhealthy components; `None` if it reports no components.
+    pub fn check_components(&mut self, uid: InstanceUid, unhealthy: Option<u64>, now: UnixMillis) {
+        let soaks = self.gates().soaks;
+        let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
+        let new = unhealthy.unwrap_or(0) & !agent.baseline.map_or(0, |baseline| baseline.unhealthy);
+        let counts = soaks && agent.was_healthy && agent.apply_status == ApplyStatus::Applied;
+        agent.has_components = unhealthy.is_some() && counts;
+        agent.degraded_since = agent.degraded_since.or(Some(now)).filter(|_| counts && new != 0);
+    }
+
+    fn departed(&self) -> u64 {
+        self.released.values().filter(|agent| agent.departed).count() as u64
+    }
+
+    /// The number of agents that stages are sized for: as at the first stage, unless the fleet has grown by half.
+    pub fn fleet(&self, candidates: u64) -> u64 {
+        let live = self.released.len() as u64 - self.departed() + candidates;
+        if live * 2 <= self.record.fleet * 3 { self.record.fleet } else { live }
+    }
+
+    pub(super) fn gates(&self) -> Gates {
+        Gates {
+            soaks: self.stage > 0 && !self.soaks.0.max(self.soaks.1).is_zero(),
+            telemetry: self.strategy.telemetry_gate != Some(false),
+            waits_indefinitely: self.absence_timeout.is_none(),
+        }
+    }
+
+    /// Adds an agent released now or before a restart. Its status is reported separately.
+    pub fn release(&mut self, uid: InstanceUid, grant: &Grant) {
+        self.released.insert(uid, Released::new(grant, self.absence_timeout.unwrap_or(APPLY_TIMEOUT)));
+    }
+
+    /// Marks that the last stage took every candidate.
+    pub const fn drain(&mut self) {
+        self.drained = true;
+    }
+
+    /// Updates a released agent's status. Other agents are ignored.
+    pub fn update_status(&mut self, uid: InstanceUid, standing: ApplyStatus, healthy: Option<bool>) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.apply_status = standing;
+            released.healthy = healthy;
+        }
+    }
+
+    /// Sets whether an agent's status is assumed because it reports none.
+    pub fn set_assumed(&mut self, uid: InstanceUid, assumed: bool) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.assumed = assumed;
+        }
+    }
+
+    /// Updates a released agent's connection state and, if it polls, its poll interval. Reconnecting restarts its
+    /// timeout. Timeouts are at least three poll intervals.
+    pub fn update_presence(
+        &mut self,
+        uid: InstanceUid,
+        is_connected: bool,
+        poll_interval: Option<Duration>,
+        now: UnixMillis,
+    ) {
+        let Some(released) = self.released.get_mut(&uid) else { return };
+        released.was_connected |= is_connected;
+        match (is_connected, released.disconnected_at) {
+            (true, Some(_)) => (released.since, released.disconnected_at) = (now, None),
+            (false, None) => released.disconnected_at = Some(now),
+            _ => {}
+        }
+        if let Some(poll_interval) = poll_interval {
+            released.response_timeout = APPLY_TIMEOUT.max(poll_interval * 3);
+            released.absence_timeout = self.absence_timeout.unwrap_or(APPLY_TIMEOUT).max(poll_interval * 3);
+        }
+    }
+
+    /// Records a connected agent's incarnation, to detect restarts.
+    pub fn observe(&mut self, uid: InstanceUid, incarnation: Incarnation, now: UnixMillis) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.observe(incarnation, self.soaks.0, now);
+        }
+    }
+
+    /// Whether the telemetry gate applies to an agent.
+    pub fn is_measured(&self, uid: InstanceUid) -> bool {
+        self.released.get(&uid).is_some_and(|agent| agent.is_measured(self.gates()))
+    }
+
+    /// Evaluates a connected agent's samples, oldest first; `None` if its metrics are no longer requested.
+    pub fn measure(
+        &mut self,
+        uid: InstanceUid,
+        samples: Option<&[Sample]>,
+        others: &ControlGroup,
+        now: UnixMillis,
+    ) {
+        let confirm = self.soaks.0.max(self.soaks.1).min(DEFAULT_SOAK);
+        let Some(agent) = self.released.get_mut(&uid).filter(|agent| agent.failure.is_none()) else { return };
+        let (Some(baseline), Some(applied)) = (agent.baseline, agent.applied_at) else { return };
+        let (applied, hold) = (applied.max(agent.since), self.hold);
+        let pending_since =
+            if agent.verdict == Verdict::Pending { agent.pending_since.unwrap_or(applied) } else { now };
+        let update = Update { released: agent.granted, applied, pending_since, confirm, hold };
+        agent.has_metrics = samples.is_some();
+        let verdict =
+            samples.map_or(Verdict::Delivering, |samples| baseline.evaluate(samples, update, others, now));
+        if (agent.verdict, verdict) == (Verdict::Delivering, Verdict::Pending) {
+            agent.pending_since = Some(now);
+        }
+        agent.verdict = verdict;
+    }
+
+    /// The telemetry gate's verdict on an agent.
+    pub fn verdict(&self, uid: InstanceUid) -> Option<Verdict> {
+        self.released.get(&uid).map(|agent| agent.verdict)
+    }
+
+    /// Restarts an agent's response timeout after it reports download progress.
+    pub fn record_progress(&mut self, uid: InstanceUid, now: UnixMillis) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.since = now;
+        }
+    }
+
+    /// Returns an agent's response timeout.
+    pub fn response_timeout(&self, uid: InstanceUid) -> Duration {
+        self.released.get(&uid).map_or(APPLY_TIMEOUT, |released| released.response_timeout)
+    }
+
+    /// Removes an agent that was deleted or moved to another assignment.
+    pub fn forget(&mut self, uid: InstanceUid) {
+        self.released.remove(&uid);
+    }
+
+    /// Starts the soak time of agents that have applied the revision. Returns the failures that are not recorded yet.
+    pub fn evaluate(&mut self, now: UnixMillis) -> Vec<(InstanceUid, FaultKind)> {
+        let (gates, mut new) = (self.gates(), Vec::new());
+        for (uid, agent) in &mut self.released {
+            if agent.apply_status == ApplyStatus::Applied && agent.applied_at.is_none() {
+                agent.applied_at = Some(now);
+                agent.stable_since = Some(now);
+            }
+            agent.unhealthy_since =
+                agent.unhealthy_since.or(Some(now)).filter(|_| agent.healthy == Some(false));
+            new.extend(agent.fault(gates, now).filter(|_| agent.failure.is_none()).map(|kind| (*uid, kind)));
+        }
+        new
+    }
+
+    /// Marks a failure as persisted. It counts against the budget even if the agent recovers.
+    pub fn record(&mut self, uid: InstanceUid, kind: FaultKind) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.failure = Some(kind);
+        }
+    }
+
+    /// Ignores all current failures at an operator's request. Returns the affected agents.
+    pub fn ignore_failures(&mut self, now: UnixMillis) -> Vec<InstanceUid> {
+        let gates = self.gates();
+        let ignored = self.matching(|agent| agent.fault(gates, now).is_some());
+        ignored.iter().for_each(|uid| self.ignore_agent(*uid));
+        ignored
+    }
+
+    /// Exempts one agent from the gates at an operator's request.
+    pub fn ignore_agent(&mut self, uid: InstanceUid) {
+        if let Some(released) = self.released.get_mut(&uid) {
+            released.forgiven = true;
+        }
+    }
+
+    fn matching(&self, test: impl Fn(&Released) -> bool) -> Vec<InstanceUid> {
+        self.released.iter().filter(|(_, agent)| test(agent)).map(|(uid, _)| *uid).collect()
+    }
+
+    /// Returns the agents whose connection matters: all if the rollout soaks, otherwise those that have not responded.
+    pub fn watched(&self) -> Vec<InstanceUid> {
+        let soaks = self.gates().soaks;
+        self.matching(|agent| !agent.forgiven && (soaks || !agent.is_settled()))
+    }
+
+    /// Returns the agents that disconnected before responding and timed out, sorted.
+    pub fn left(&self, now: UnixMillis) -> Vec<InstanceUid> {
+        let mut left = self.matching(|agent| agent.has_left(self.gates(), now));
+        left.sort_unstable();
+        left
+    }
+
+    /// Whether an agent was released.
+    pub fn has(&self, uid: InstanceUid) -> bool {
+        self.released.contains_key(&uid)
+    }
+
+    /// The counts, and what the current stage waits for.
+    pub fn status(&self, now: UnixMillis) -> Status {
+        let (gates, released) = (self.gates(), self.released.len() as u64);
+        let allowed = self.strategy.budget().allows(released);
+        let mut status = Status { released, allowed, phase: self.phase(now), ..Status::default() };
+        for agent in self.released.values() {
+            let is_failed = agent.fault(gates, now).is_some();
+            status.failed += u64::from(is_failed);
+            status.healthy += u64::from(!is_failed && !agent.forgiven && agent.is_settled());
+            status.measured += u64::from(agent.is_measured(gates));
+            status.coverage.health += u64::from(agent.was_healthy && agent.healthy.is_some());
+            status.coverage.components += u64::from(agent.has_components);
+            status.coverage.telemetry += u64::from(agent.has_metrics);
+        }
+        status.coverage =
+            Coverage { agents: released, validation: self.record.coverage.validation, ..status.coverage };
+        status
+    }
+
+    /// Returns the next action. `candidates` is the number of eligible agents not yet released.
+    ///
+    /// An agent that disconnects before responding is skipped after a timeout, and is offered the revision when it
+    /// reconnects. If no agent of the last batch applied the revision, the rollout stops, because the revision may have
+    /// terminated them.
+    pub fn step(&self, now: UnixMillis, candidates: u64) -> Step {
+        let (gates, status) = (self.gates(), self.status(now));
+        let stop = |(uid, kind)| Step::Stop(Fault { kind, agent: Some(uid), text: String::new() });
+        // The budget does not apply if every released agent failed.
+        if status.failed > status.allowed || (status.failed > 0 && status.failed == status.released) {
+            let faults =
+                self.released.iter().filter_map(|(uid, agent)| Some((agent, *uid, agent.fault(gates, now)?)));
+            // Name the agent that exceeded the budget, breaking ties deterministically.
+            if let Some((_, uid, kind)) = faults.min_by_key(|(agent, uid, _)| (agent.failure.is_some(), *uid))
+            {
+                return stop((uid, kind));
+            }
+        }
+        if let Some(Phase::Applying(due)) = status.phase {
+            return Step::Wait(Some(due));
+        }
+        let left = self.left(now);
+        let may_return = |agent: &Released| {
+            agent.disconnected_at.is_some_and(|gone| now < gone.after(agent.absence_timeout))
+        };
+        match left.first().filter(|_| !self.last_batch_applied()) {
+            Some(_) if self.absence_timeout.is_none() => return Step::Wait(None),
+            Some(_) if left.iter().filter_map(|uid| self.released.get(uid)).any(may_return) => {
+                return Step::Wait(None);
+            }
+            Some(uid) => return stop((*uid, FaultKind::Left)),
+            None => {}
+        }
+        match status.phase {
+            Some(Phase::Soaking(until)) => return Step::Wait(Some(until)),
+            Some(_) => return Step::Wait(None),
+            None => {}
+        }
+        let early = self.departed_untested(now);
+        let all_departed = !early.is_empty() && early.len() as u64 == status.released;
+        if let Some(uid) = early
+            .first()
+            .filter(|_| self.is_mass_departure(early.len() as u64) || all_departed && candidates == 0)
+        {
+            return stop((*uid, FaultKind::Left));
+        }
+        // Agents that replace departed ones are new candidates after every soak, but no growth of the fleet.
+        let joined = candidates.saturating_sub(self.departed());
+        if candidates == 0 || (gates.soaks && self.drained && !all_departed && joined * 10 <= status.released)
+        {
+            Step::Finish
+        } else if self.approval == ApprovalState::NotRequested && self.strategy.needs_approval(self.stage) {
+            Step::AskApproval
+        } else if all_departed {
+            Step::Release(1)
+        } else if self.strategy.stages().is_empty() && joined <= self.batch_size {
+            Step::Release(candidates)
+        } else {
+            let fleet = self.fleet(candidates);
+            Step::Release(self.strategy.next_stage(self.batch_size, fleet, status.released, candidates))
+        }
+    }
+
+    /// Whether an agent of an earlier stage, to which the gates apply, has run the revision for the long soak.
+    fn is_tested(&self, now: UnixMillis) -> bool {
+        let has_passed = |agent: &Released| !agent.forgiven && agent.fault(self.gates(), now).is_none();
+        self.released.values().any(|agent| {
+            agent.batch < self.stage
+                && agent.was_healthy
+                && agent.is_settled()
+                && has_passed(agent)
+                && !agent.departed_within(self.soaks.0)
+        })
+    }
+
+    /// Returns the agents that disconnected gracefully during their soak while the revision was untested, sorted.
+    pub fn departed_untested(&self, now: UnixMillis) -> Vec<InstanceUid> {
+        if !self.gates().soaks || self.is_tested(now) {
+            return Vec::new();
+        }
+        let mut early = self.matching(|agent| agent.departed_within(self.soaks.0));
+        early.sort_unstable();
+        early
+    }
+
+    /// Whether departures far exceed the background churn, which suggests that the revision shuts agents down.
+    fn is_mass_departure(&self, departed: u64) -> bool {
+        let released = self.released.len() as u64;
+        let background_rate =
+            self.others_departed as f64 / self.record.fleet.saturating_sub(released).max(1) as f64;
+        departed >= MIN_SUSPICIOUS_DEPARTURES
+            && departed as f64 / released as f64 > 0.25 + 2.0 * background_rate
+    }
+
+    /// What the current stage waits for; `None` once it has passed.
+    fn phase(&self, now: UnixMillis) -> Option<Phase> {
+        let gates = self.gates();
+        let open =
+            || self.released.values().filter(|agent| !agent.forgiven && agent.fault(gates, now).is_none());
+        let awaited = open().filter(|agent| !agent.is_settled() && !agent.has_left(gates, now));
+        let recovering = open().filter(|agent| !agent.departed).filter_map(|agent| agent.recovers_by(now));
+        if let Some(due) = awaited.map(Released::due).chain(recovering).min() {
+            return Some(Phase::Applying(due));
+        }
+        match self.approval {
+            ApprovalState::Pending if self.strategy.needs_approval(self.stage) => {
+                return Some(Phase::AwaitingApproval);
+            }
+            ApprovalState::NotRequested if gates.soaks => {}
+            _ => return None,
+        }
+        // Until a stage had an agent that the gates apply to, the revision is untested.
+        let soak = if self.is_tested(now) { self.soaks.1 } else { self.soaks.0 };
+        let stage = open().filter(|agent| agent.batch == self.stage && agent.is_settled());
+        let until = stage.map(|agent| agent.stable_since.unwrap_or(now).after(soak)).max()?;
+        if now < until {
+            return Some(Phase::Soaking(until));
+        }
+        // Only problems that began during the soak block the stage: a large fleet always has a newer one.
+        let is_unverified = |agent: &Released| match agent.disconnected_at {
+            Some(gone) => gone <= until && !(agent.departed && now >= agent.due()),
+            None if agent.degraded_since.is_some_and(|since| since <= until) => true,
+            None => {
+                agent.is_measured(gates)
+                    && agent.verdict == Verdict::Pending
+                    && agent.pending_since.is_none_or(|since| since <= until)
+            }
+        };
+        open()
+            .any(|agent| agent.was_healthy && agent.is_settled() && is_unverified(agent))
+            .then_some(Phase::Verifying)
+    }
+
+    /// Whether an agent of the last batch has applied the revision or is exempt.
+    fn last_batch_applied(&self) -> bool {
+        let last = self.released.values().map(|released| released.batch).max();
+        self.released.values().any(|released| Some(released.batch) == last && released.is_settled())
+    }
+}

@@ -1,0 +1,240 @@
+//! One released agent, and the gates that it must pass.
+
+use std::time::Duration;
+
+use model::time::UnixMillis;
+
+use super::{APPLY_TIMEOUT, FaultKind, RESTART_LOOP};
+use crate::assignment::delivery::{Baseline, Verdict};
+use crate::assignment::{ApplyStatus, Grant};
+
+/// How long an agent may be disconnected after it applied the revision.
+const DISCONNECT_GRACE: Duration = Duration::from_secs(30);
+/// How long an agent that reports no status may be unhealthy: it may be restarting to apply the revision.
+const RESTART_GRACE: Duration = Duration::from_secs(15);
+/// How long a component may be unhealthy: it may be starting.
+const COMPONENT_GRACE: Duration = Duration::from_secs(5);
+/// Restarts that are further apart than this do not add up to a loop.
+const RESTART_WINDOW: Duration = Duration::from_secs(600);
+
+/// Identifies one run of an agent process.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Incarnation {
+    /// The start time in its health report; 0 if it has not reported one.
+    pub started: u64,
+    /// Its session, which stands in for the start time of an agent that reports none.
+    pub session: u64,
+}
+
+/// Which gates apply.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Gates {
+    /// The time-based gates: restart loops, disconnects and telemetry.
+    pub(super) soaks: bool,
+    pub(super) telemetry: bool,
+    /// Whether to wait indefinitely for agents that disconnect before responding.
+    pub(super) waits_indefinitely: bool,
+}
+
+/// The state of a released agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Released {
+    pub(super) apply_status: ApplyStatus,
+    pub(super) was_healthy: bool,
+    pub(super) healthy: Option<bool>,
+    /// Whether it reports no status, and is only assumed to have applied the revision.
+    pub(super) assumed: bool,
+    pub(super) unhealthy_since: Option<UnixMillis>,
+    pub(super) forgiven: bool,
+    /// The gate that it failed. Never reset, so a flapping agent counts exactly once.
+    pub(super) failure: Option<FaultKind>,
+    pub(super) batch: u32,
+    pub(super) granted: UnixMillis,
+    /// When it was released, or last reconnected or made progress.
+    pub(super) since: UnixMillis,
+    /// Response timeout.
+    pub(super) response_timeout: Duration,
+    /// How long it may stay disconnected before responding.
+    pub(super) absence_timeout: Duration,
+    /// When it disconnected.
+    pub(super) disconnected_at: Option<UnixMillis>,
+    /// Whether it disconnected gracefully, as a replaced pod does.
+    pub(super) departed: bool,
+    /// Whether it reports the health of components.
+    pub(super) has_components: bool,
+    /// When a previously healthy component became unhealthy.
+    pub(super) degraded_since: Option<UnixMillis>,
+    /// Whether its metrics were still collected at the last check.
+    pub(super) has_metrics: bool,
+    /// Whether this run of the server has seen it connected.
+    pub(super) was_connected: bool,
+    pub(super) applied_at: Option<UnixMillis>,
+    /// When its soak time began: when it applied the revision, or restarted while soaking.
+    pub(super) stable_since: Option<UnixMillis>,
+    incarnation: Incarnation,
+    restarts: u8,
+    restarted_at: UnixMillis,
+    pub(super) baseline: Option<Baseline>,
+    pub(super) verdict: Verdict,
+    /// Since when the verdict is pending; `None` if it has never been anything else.
+    pub(super) pending_since: Option<UnixMillis>,
+}
+
+impl Released {
+    pub(super) fn new(grant: &Grant, absence: Duration) -> Self {
+        Self {
+            apply_status: ApplyStatus::Waiting,
+            was_healthy: grant.was_healthy,
+            healthy: None,
+            assumed: false,
+            unhealthy_since: None,
+            forgiven: grant.forgiven,
+            failure: grant.failure,
+            batch: grant.batch,
+            granted: grant.at,
+            since: grant.at,
+            response_timeout: APPLY_TIMEOUT,
+            absence_timeout: absence,
+            disconnected_at: None,
+            departed: false,
+            has_components: false,
+            degraded_since: None,
+            has_metrics: false,
+            was_connected: false,
+            applied_at: None,
+            stable_since: None,
+            incarnation: Incarnation::default(),
+            restarts: 0,
+            restarted_at: grant.at,
+            baseline: grant.baseline,
+            verdict: Verdict::Pending,
+            pending_since: None,
+        }
+    }
+
+    /// The gate that it has failed, now or earlier.
+    pub(super) fn fault(&self, gates: Gates, now: UnixMillis) -> Option<FaultKind> {
+        if self.forgiven || self.failure.is_some() {
+            return self.failure.filter(|_| !self.forgiven);
+        }
+        let watched = gates.soaks && self.was_healthy;
+        let is_lost = watched && self.disconnected_at.is_some() && !self.departed && now >= self.due();
+        match self.apply_status {
+            ApplyStatus::Failed => Some(FaultKind::Failed),
+            ApplyStatus::Applied if self.was_healthy && self.healthy == Some(false) => {
+                self.recovers_by(now).is_none_or(|due| now >= due).then_some(FaultKind::HealthLost)
+            }
+            ApplyStatus::Applied if watched && self.component_recovers_by().is_some_and(|due| now >= due) => {
+                Some(FaultKind::HealthLost)
+            }
+            ApplyStatus::Applied if is_lost => Some(FaultKind::Disconnected),
+            _ if watched && self.restarts >= RESTART_LOOP => Some(FaultKind::RestartLoop),
+            ApplyStatus::Applied => {
+                let is_failing = self.is_measured(gates) && matches!(self.verdict, Verdict::Failing(..));
+                is_failing.then_some(FaultKind::Telemetry)
+            }
+            _ if self.disconnected_at.is_some() => {
+                (is_lost && !gates.waits_indefinitely).then_some(FaultKind::Disconnected)
+            }
+            ApplyStatus::Unanswered => Some(FaultKind::NoAnswer),
+            ApplyStatus::Applying | ApplyStatus::Waiting => {
+                (now >= self.due()).then_some(FaultKind::NoAnswer)
+            }
+        }
+    }
+
+    /// Returns the recovery deadline, if the agent is unhealthy and has a grace period.
+    pub(super) fn recovers_by(&self, now: UnixMillis) -> Option<UnixMillis> {
+        let may_be_restarting = self.assumed && self.was_healthy && self.healthy == Some(false);
+        may_be_restarting.then(|| self.unhealthy_since.unwrap_or(now).after(RESTART_GRACE))
+    }
+
+    /// Returns the recovery deadline, if a component is unhealthy.
+    pub(super) fn component_recovers_by(&self) -> Option<UnixMillis> {
+        self.degraded_since
+            .filter(|_| self.disconnected_at.is_none())
+            .map(|since| since.after(COMPONENT_GRACE))
+    }
+
+    /// Whether it disconnected gracefully before running the revision for `soak`, and so proves nothing.
+    pub(super) fn departed_within(&self, soak: Duration) -> bool {
+        let is_early =
+            |disconnected_at| self.stable_since.is_none_or(|since| disconnected_at < since.after(soak));
+        self.departed && !self.forgiven && self.disconnected_at.is_some_and(is_early)
+    }
+
+    /// Whether the telemetry gate applies to it.
+    pub(super) fn is_measured(&self, gates: Gates) -> bool {
+        let had_metrics = self.baseline.is_some_and(|baseline| baseline.has_metrics());
+        gates.soaks && gates.telemetry && self.was_healthy && had_metrics && !self.forgiven
+    }
+
+    pub(super) const fn is_settled(&self) -> bool {
+        self.forgiven || matches!(self.apply_status, ApplyStatus::Applied)
+    }
+
+    /// Returns the deadline for waiting on this agent.
+    pub(super) fn due(&self) -> UnixMillis {
+        match self.disconnected_at {
+            // It may only be restarting.
+            Some(disconnected_at) if self.departed => {
+                disconnected_at.after(self.absence_timeout.min(DISCONNECT_GRACE))
+            }
+            // After a server restart, agents need their reconnect backoff.
+            Some(disconnected_at)
+                if self.is_settled() && self.was_connected && self.response_timeout == APPLY_TIMEOUT =>
+            {
+                disconnected_at.after(self.absence_timeout.min(DISCONNECT_GRACE))
+            }
+            Some(disconnected_at) => disconnected_at.after(self.absence_timeout),
+            None => self.since.after(self.response_timeout),
+        }
+    }
+
+    /// Whether it disconnected before responding and timed out.
+    pub(super) fn has_left(&self, gates: Gates, now: UnixMillis) -> bool {
+        self.fault(gates, now).is_none()
+            && !self.is_settled()
+            && self.disconnected_at.is_some()
+            && now >= self.due()
+    }
+
+    /// Counts a restart if the incarnation changed. A restart during `soak` restarts the soak.
+    pub(super) fn observe(&mut self, current: Incarnation, soak: Duration, now: UnixMillis) {
+        let known = self.incarnation;
+        let restarted = match (known.started, current.started) {
+            (0, 0) => known.session != 0 && known.session != current.session,
+            (0, _) | (_, 0) => false,
+            (before, after) => before != after,
+        };
+        let started = if current.started == 0 { known.started } else { current.started };
+        self.incarnation = Incarnation { started, ..current };
+        // Applying a revision may take any number of restarts.
+        if !restarted || self.applied_at.is_none() {
+            return;
+        }
+        let is_recent = now.since(self.restarted_at) < RESTART_WINDOW;
+        self.restarts = if is_recent { self.restarts.saturating_add(1) } else { 1 };
+        self.restarted_at = now;
+        if self.was_healthy && self.stable_since.is_some_and(|since| now < since.after(soak)) {
+            self.stable_since = Some(now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::assignment::RevisionId;
+
+    #[test]
+    fn a_report_without_a_start_time_does_not_hide_the_next_restart() {
+        let now = UnixMillis(1_000);
+        let mut agent = Released::new(&Grant::new(RevisionId(2), 1, true, now), APPLY_TIMEOUT);
+        agent.applied_at = Some(now);
+        for (started, restarts) in [(5, 0), (0, 0), (5, 0), (0, 0), (6, 1)] {
+            agent.observe(Incarnation { started, session: 1 }, Duration::ZERO, now);
+            assert_eq!(agent.restarts, restarts, "after the start time {started}");
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Finds the agents affected by a configuration change, so that its preview can show what it would remove.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use model::{RevisionId, Selector};
+use opamp_proto::InstanceUid;
+use opamp_proto::wire::AgentCapabilities;
+use store::cluster::Live;
+use store::error::StoreError;
+use store::sql::{OptionalExtension, Row};
+use store::value;
+use store::value::unsigned;
+
+use super::preview::UNAPPROVED;
+use super::select::Selected;
+use crate::Store;
+
+/// The target of a change.
+#[derive(Debug, Clone)]
+pub enum Scope {
+    /// The agents of an assignment, unless they are pinned.
+    Assignment {
+        selector: Selector,
+        /// Selectors of the assignments that take precedence.
+        stronger: Vec<Selector>,
+    },
+    /// One agent.
+    Agent(InstanceUid),
+}
+
+/// An approved agent that accepts remote configuration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Affected {
+    pub uid: InstanceUid,
+    /// `service.name`.
+    pub name: Option<String>,
+    /// `host.name`.
+    pub host: Option<String>,
+    /// Whether it is connected.
+    pub connected: bool,
+    /// Whether it is a Kubernetes OpAMP Bridge.
+    pub is_bridge: bool,
+    /// The revision that it is assigned.
+    pub revision: Option<RevisionId>,
+}
+
+impl Store {
+    /// The last AgentDescription and RemoteConfigStatus of each agent, encoded; empty where it reported none.
+    pub async fn descriptions(
+        &self,
+        uids: Vec<InstanceUid>,
+    ) -> Result<HashMap<InstanceUid, [Bytes; 2]>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT r.description, r.remote_config_status FROM agent a
+                 JOIN agent_report r ON r.agent_id = a.id WHERE a.uid = ?1",
+            )?;
+            statement.prefetch(uids.iter().map(|uid| [uid.as_bytes()]))?;
+            let part = |bytes: Option<Vec<u8>>| Bytes::from(bytes.unwrap_or_default());
+            let parts = |row: &Row<'_>| Ok([part(row.get(0)?), part(row.get(1)?)]);
+            let mut found = HashMap::with_capacity(uids.len());
+            for uid in uids {
+                found.extend(statement.query_row([uid.as_bytes()], parts).optional()?.map(|it| (uid, it)));
+            }
+            Ok(found)
+        })
+        .await
+    }
+
+    /// The agents in a scope, connected ones first. Those that match none of the `bridges` are listed only with `all`.
+    pub async fn affected_agents(
+        &self,
+        scope: Scope,
+        bridges: Vec<Selector>,
+        all: bool,
+    ) -> Result<Vec<Affected>, StoreError> {
+        self.read_snapshot(move |reader| {
+            let conn = &reader.conn;
+            let select = |selectors: &[Selector]| -> Result<Vec<_>, StoreError> {
+                selectors.iter().map(|selector| Selected::of(conn, selector)).collect()
+            };
+            let (selected, stronger, condition, uid) = match &scope {
+                Scope::Assignment { selector, stronger } => {
+                    let unpinned = "a.uid <> ?2 AND a.uid NOT IN (SELECT uid FROM agent_override)";
+                    (Some(Selected::of(conn, selector)?), select(stronger)?, unpinned, &[0; 16])
+                }
+                Scope::Agent(uid) => (None, Vec::new(), "a.uid = ?2", uid.as_bytes()),
+            };
+            let (live, bridges) = (Live::load(conn)?, select(&bridges)?);
+            let mut statement = conn.prepare_cached(&format!(
+                "SELECT a.id, a.uid, nullif(a.name, ''), nullif(a.host, ''), a.owner_epoch, a.disconnected_at IS NULL,
+                     c.revision_id
+                 FROM agent a LEFT JOIN agent_config c ON c.agent_id = a.id
+                 WHERE a.replaced_by IS NULL AND (a.capabilities & ?1) <> 0 AND NOT {UNAPPROVED} AND {condition}"
+            ))?;
+            let mut rows = statement.query((AgentCapabilities::AcceptsRemoteConfig as i64, uid))?;
+            let mut found = Vec::new();
+            while let Some(row) = rows.next()? {
+                let id = row.get(0)?;
+                let has = |set: &Selected| set.contains(id);
+                let is_bridge = bridges.iter().any(has);
+                if (all || is_bridge) && selected.iter().all(has) && !stronger.iter().any(has) {
+                    found.push(Affected {
+                        uid: value::uid(&row.get::<_, [u8; 16]>(1)?)?,
+                        name: row.get(2)?,
+                        host: row.get(3)?,
+                        connected: live.contains(unsigned(row.get(4)?)) && row.get(5)?,
+                        is_bridge,
+                        revision: row.get::<_, Option<i64>>(6)?.map(RevisionId),
+                    });
+                }
+            }
+            found.sort_by_key(|agent| !agent.connected);
+            Ok(found)
+        })
+        .await
+    }
+}

@@ -1,0 +1,108 @@
+//! Evaluates a selector on the attribute index.
+
+use std::borrow::Cow;
+
+use model::selector::{LABEL_PREFIX, Predicate, Requirement};
+use model::{Scope, Selector};
+use store::error::StoreError;
+use store::sql::{Connection, OptionalExtension, Rows};
+
+use super::attributes::index_value;
+use super::posting::{Chunk, IdSet};
+
+/// The set of agents that match a selector.
+pub(super) enum Selected {
+    Only(IdSet),
+    AllBut(IdSet),
+}
+
+impl Selected {
+    pub(super) fn of(conn: &Connection, selector: &Selector) -> Result<Self, StoreError> {
+        Self::matching(conn, selector.requirements())
+    }
+
+    /// The agents of a selector that are in a scope.
+    pub(super) fn within(
+        conn: &Connection,
+        selector: &Selector,
+        scope: Option<&Scope>,
+    ) -> Result<Self, StoreError> {
+        let mut selected = Self::of(conn, selector)?;
+        let Some(scope) = scope else { return Ok(selected) };
+        let mut allowed = IdSet::default();
+        for set in &scope.agents {
+            match Self::matching(conn, &set.requirements().collect::<Vec<_>>())? {
+                Self::Only(ids) => allowed.union(ids),
+                // The set without labels.
+                Self::AllBut(_) => return Ok(selected),
+            }
+        }
+        selected.restrict(true, allowed);
+        Ok(selected)
+    }
+
+    fn matching(conn: &Connection, requirements: &[Requirement]) -> Result<Self, StoreError> {
+        let mut selected = Self::AllBut(IdSet::default());
+        for requirement in requirements {
+            let (is_wanted, found) = agents_with(conn, requirement)?;
+            selected.restrict(is_wanted, found);
+        }
+        Ok(selected)
+    }
+
+    /// Keeps only the agents in a set if they are wanted, and otherwise removes them.
+    pub(super) fn restrict(&mut self, is_wanted: bool, mut set: IdSet) {
+        match (&mut *self, is_wanted) {
+            (Self::Only(ids), true) => ids.intersect(&set),
+            (Self::Only(ids), false) => ids.subtract(&set),
+            (Self::AllBut(ids), false) => ids.union(set),
+            (Self::AllBut(ids), true) => {
+                set.subtract(ids);
+                *self = Self::Only(set);
+            }
+        }
+    }
+
+    pub(super) fn contains(&self, id: i64) -> bool {
+        match self {
+            Self::Only(ids) => ids.contains(id),
+            Self::AllBut(ids) => !ids.contains(id),
+        }
+    }
+}
+
+/// Returns whether a requirement includes or excludes, and the agents that have its key or one of its values.
+fn agents_with(conn: &Connection, requirement: &Requirement) -> Result<(bool, IdSet), StoreError> {
+    let (is_wanted, values) = match requirement.predicate() {
+        Predicate::Is(value) => (true, std::slice::from_ref(value)),
+        Predicate::IsNot(value) => (false, std::slice::from_ref(value)),
+        Predicate::In(values) => (true, &values[..]),
+        Predicate::NotIn(values) => (false, &values[..]),
+        Predicate::Exists => (true, &[][..]),
+        Predicate::Missing => (false, &[][..]),
+    };
+    let mut found = IdSet::default();
+    let mut select_key = conn.prepare_cached("SELECT id FROM attribute_key WHERE name = ?1")?;
+    let (name, sign) =
+        requirement.key().strip_prefix(LABEL_PREFIX).map_or((requirement.key(), 1), |it| (it, -1));
+    let key = select_key.query_row([name], |row| row.get::<_, i64>(0)).optional()?.map(|key| sign * key);
+    let Some(key) = key else { return Ok((is_wanted, found)) };
+    if values.is_empty() {
+        let mut all = conn.prepare_cached("SELECT chunk, ids FROM agent_attribute WHERE key_id = ?1")?;
+        collect(all.query([key])?, &mut found)?;
+    }
+    let mut one =
+        conn.prepare_cached("SELECT chunk, ids FROM agent_attribute WHERE key_id = ?1 AND value = ?2")?;
+    for value in values {
+        collect(one.query((key, index_value(Cow::Borrowed(value))))?, &mut found)?;
+    }
+    Ok((is_wanted, found))
+}
+
+fn collect(mut rows: Rows<'_>, found: &mut IdSet) -> Result<(), StoreError> {
+    while let Some(row) = rows.next()? {
+        let bytes = row.get_ref(1)?.as_blob().map_err(|_| StoreError::Corrupt("posting list"))?;
+        found.add(row.get(0)?, Chunk::decode(bytes)?);
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! Agents' rollout state by slot. Configurations have their own table, which agent lists join; see `placements`.
+
+use fleet_model::{ConfigPlacement, Slot};
+use opamp_proto::InstanceUid;
+use store::error::StoreError;
+use store::writer::Durability;
+
+use super::placements::placement_from_row;
+use crate::Store;
+
+/// A table expression with each agent's state in one slot.
+pub(super) fn table(slot: Slot) -> String {
+    match slot {
+        Slot::Config => "agent_config".to_owned(),
+        slot => format!("(SELECT * FROM agent_slot WHERE slot = '{slot}')"),
+    }
+}
+
+impl Store {
+    /// Stores placements in any slots. Unknown agents and assignments are skipped. Write-behind.
+    pub async fn put_slot_placements(
+        &self,
+        mut placements: Vec<(InstanceUid, Slot, ConfigPlacement)>,
+    ) -> Result<(), StoreError> {
+        // Sort for page locality.
+        placements.sort_unstable_by_key(|(uid, ..)| *uid);
+        self.write(Durability::WriteBehind, placements.len(), move |db| {
+            let configs = placements.iter().filter(|(_, slot, _)| *slot == Slot::Config);
+            db.statements.select_place.get()?.prefetch(configs.map(|(uid, ..)| [uid.as_bytes()]))?;
+            for (uid, slot, place) in &placements {
+                match (slot, place.assignment) {
+                    (Slot::Config, _) => super::placements::put_placement(db, *uid, place)?,
+                    (_, None) => {
+                        let sql = "DELETE FROM agent_slot
+                                   WHERE agent_id = (SELECT id FROM agent WHERE uid = ?1) AND slot = ?2";
+                        db.conn.prepare_cached(sql)?.submit((uid.as_bytes(), slot.to_string()))?;
+                    }
+                    (_, Some(id)) => {
+                        let mut upsert = db.conn.prepare_cached(
+                            "INSERT INTO agent_slot (agent_id, slot, state, assignment_id, revision_id, reason)
+                             SELECT a.id, ?2, ?3, s.id, ?5, ?6 FROM agent a, assignment s WHERE a.uid = ?1 AND s.id = ?4
+                             ON CONFLICT (agent_id, slot) DO UPDATE SET state = excluded.state, reason = excluded.reason,
+                                 assignment_id = excluded.assignment_id, revision_id = excluded.revision_id",
+                        )?;
+                        let (state, revision) = (place.state.number(), place.revision.map(|id| id.0));
+                        upsert.submit((uid.as_bytes(), slot.to_string(), state, id.0, revision, &place.reason))?;
+                    }
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// The state of one agent's packages and connection settings.
+    pub async fn agent_slots(&self, uid: InstanceUid) -> Result<Vec<ConfigPlacement>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT s.state, s.assignment_id, s.revision_id, s.reason FROM agent a
+                 JOIN agent_slot s ON s.agent_id = a.id WHERE a.uid = ?1 ORDER BY s.slot",
+            )?;
+            Ok(statement
+                .query_map([uid.as_bytes()], |row| placement_from_row(row, 0))?
+                .collect::<Result<_, _>>()?)
+        })
+        .await
+    }
+}

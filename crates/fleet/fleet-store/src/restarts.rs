@@ -1,0 +1,125 @@
+//! Restart commands and their observed outcomes.
+
+use fleet_model::restart::{Observation, REQUESTED};
+use model::UnixMillis;
+use opamp_proto::InstanceUid;
+use opamp_proto::wire::{ComponentHealth, Message};
+use store::audit::AuditEntry;
+use store::error::StoreError;
+use store::sql::{Connection, OptionalExtension};
+use store::value::{signed, unsigned};
+use store::writer::Durability;
+use store::{audit, value};
+
+use crate::Store;
+
+/// Number of restarts whose outcomes are retained.
+const MAX_HISTORY: i64 = 100;
+
+/// One agent of a restart.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestartRow {
+    pub uid: InstanceUid,
+    /// `service.name`.
+    pub name: Option<String>,
+    /// `host.name`.
+    pub host: Option<String>,
+    pub state: String,
+}
+
+impl Store {
+    /// Records a restart with each agent's initial state and current start time, and returns its ID. Durable.
+    pub async fn begin_restart(
+        &self,
+        agents: Vec<(InstanceUid, &'static str)>,
+        deadline: UnixMillis,
+        entry: AuditEntry,
+    ) -> Result<i64, StoreError> {
+        self.write(Durability::Durable, agents.len(), move |db| {
+            let conn = db.conn;
+            let sql = "INSERT INTO restart (requested_at, deadline) VALUES (?1, ?2) RETURNING id";
+            let id: i64 = conn.query_row(sql, (entry.at.0, deadline.0), |row| row.get(0))?;
+            conn.execute(
+                "DELETE FROM restart WHERE id <= ?1 AND deadline < ?2",
+                (id - MAX_HISTORY, entry.at.0),
+            )?;
+            let mut insert = conn.prepare_cached(
+                "INSERT INTO restart_agent (restart_id, uid, state, started_before) VALUES (?1, ?2, ?3, ?4)",
+            )?;
+            for (uid, state) in &agents {
+                let started = observe(conn, uid.as_bytes(), entry.at.0)?.started;
+                insert.submit((id, uid.as_bytes(), state, signed(started)))?;
+            }
+            audit::record(db, &entry.with_object(format!("restart/{id}")))?;
+            Ok(id)
+        })
+        .await
+    }
+
+    /// Records the outcomes that agents' stored reports show. Returns how many agents are still pending.
+    pub async fn settle_restarts(&self, now: UnixMillis) -> Result<usize, StoreError> {
+        let observed = self.read_snapshot(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT r.id, a.uid, r.requested_at, a.started_before, r.deadline <= ?1
+                 FROM restart_agent a JOIN restart r ON r.id = a.restart_id WHERE a.state = ?2",
+            )?;
+            let (mut rows, mut settled, mut open) = (statement.query((now.0, REQUESTED))?, Vec::new(), 0);
+            while let Some(row) = rows.next()? {
+                let uid: [u8; 16] = row.get(1)?;
+                let observation = observe(&reader.conn, &uid, row.get(2)?)?;
+                let observation = Observation {
+                    started_before: unsigned(row.get(3)?),
+                    overdue: row.get(4)?,
+                    ..observation
+                };
+                match observation.outcome() {
+                    Some(state) => settled.push((row.get::<_, i64>(0)?, uid, state)),
+                    None => open += 1,
+                }
+            }
+            Ok((settled, open))
+        });
+        let (settled, open) = observed.await?;
+        if settled.is_empty() {
+            return Ok(open);
+        }
+        self.write(Durability::WriteBehind, settled.len(), move |db| {
+            let sql = "UPDATE restart_agent SET state = ?3 WHERE restart_id = ?1 AND uid = ?2";
+            for outcome in &settled {
+                db.conn.prepare_cached(sql)?.submit(*outcome)?;
+            }
+            Ok(open)
+        })
+        .await
+    }
+
+    /// The agents of a restart; empty if there is no such restart.
+    pub async fn restart(&self, id: i64) -> Result<Vec<RestartRow>, StoreError> {
+        self.read(move |reader| {
+            let mut statement = reader.conn.prepare_cached(
+                "SELECT r.uid, nullif(a.name, ''), nullif(a.host, ''), r.state FROM restart_agent r
+                 LEFT JOIN agent a ON a.uid = r.uid WHERE r.restart_id = ?1 ORDER BY a.name NULLS FIRST, r.uid",
+            )?;
+            let rows = statement.query_and_then([id], |row| {
+                let uid = value::uid(&row.get::<_, [u8; 16]>(0)?)?;
+                Ok(RestartRow { uid, name: row.get(1)?, host: row.get(2)?, state: row.get(3)? })
+            })?;
+            rows.collect()
+        })
+        .await
+    }
+}
+
+/// The last report of an agent, or of its replacement if it came back under a new instance_uid.
+fn observe(conn: &Connection, uid: &[u8; 16], since: i64) -> Result<Observation, StoreError> {
+    let mut statement = conn.prepare_cached(
+        "SELECT r.health, a.connected_since > ?2 FROM agent o JOIN agent a ON a.uid = coalesce(o.replaced_by, o.uid)
+         JOIN agent_report r ON r.agent_id = a.id WHERE o.uid = ?1",
+    )?;
+    let found = statement.query_row((uid, since), |row| Ok((row.get(0)?, row.get(1)?))).optional()?;
+    let (health, reconnected): (Option<Vec<u8>>, bool) = found.unwrap_or_default();
+    let health = health.and_then(|bytes| ComponentHealth::decode(&bytes[..]).ok());
+    let (started, unhealthy) =
+        health.map_or((0, false), |health| (health.start_time_unix_nano, !health.healthy));
+    Ok(Observation { started, unhealthy, reconnected, ..Observation::default() })
+}

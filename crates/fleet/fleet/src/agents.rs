@@ -1,0 +1,28 @@
+//! Routes for the agent inventory, labels, saved views and the overview.
+
+mod agents;
+mod history;
+mod labels;
+mod overview;
+mod views;
+
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::context::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(overview::show))
+        .routes(routes!(overview::ca))
+        .routes(routes!(agents::list))
+        .routes(routes!(agents::attribute_keys))
+        .routes(routes!(agents::forget_many))
+        .routes(routes!(agents::show, agents::forget))
+        .routes(routes!(history::timeline))
+        .routes(routes!(history::messages))
+        .routes(routes!(labels::show, labels::replace))
+        .routes(routes!(labels::change))
+        .routes(routes!(views::list, views::create))
+        .routes(routes!(views::remove))
+}

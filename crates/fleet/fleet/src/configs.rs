@@ -1,0 +1,53 @@
+//! Routes for configurations, their secrets, assignments, rollouts and overrides.
+
+mod assignments;
+pub(crate) mod config_json;
+mod config_secrets;
+mod configs;
+mod drafts;
+mod impact;
+mod overrides;
+mod pipelines;
+mod reach;
+mod rendered;
+mod rollouts;
+pub(crate) mod scope;
+pub(super) mod strategy;
+
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub(crate) use self::configs::config_name;
+pub(crate) use self::drafts::check_secrets;
+use crate::context::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(configs::list, configs::create))
+        .routes(routes!(configs::import))
+        .routes(routes!(drafts::check_draft))
+        .routes(routes!(drafts::diff_drafts))
+        .routes(routes!(configs::show, configs::change, configs::remove))
+        .routes(routes!(configs::revisions, configs::add_revision))
+        .routes(routes!(configs::show_revision))
+        .routes(routes!(configs::diff_revisions))
+        .routes(routes!(config_secrets::list))
+        .routes(routes!(config_secrets::set, config_secrets::remove))
+        .routes(routes!(assignments::list, assignments::create))
+        .routes(routes!(reach::preview))
+        .routes(routes!(assignments::show, assignments::change, assignments::remove))
+        .routes(routes!(assignments::set_revision))
+        .routes(routes!(impact::of_clear))
+        .routes(routes!(impact::of_pin))
+        .routes(routes!(rollouts::pause))
+        .routes(routes!(rollouts::resume))
+        .routes(routes!(rollouts::abort))
+        .routes(routes!(rollouts::approve))
+        .routes(routes!(rollouts::timeline))
+        .routes(routes!(pipelines::of_agent))
+        .routes(routes!(pipelines::of_revision))
+        .routes(routes!(reach::agents))
+        .routes(routes!(reach::of_agent))
+        .routes(routes!(rendered::of_agent))
+        .routes(routes!(overrides::pin, overrides::unpin))
+}

@@ -1,0 +1,254 @@
+//! /api/v1/assignments: maps configurations to agents. See `rollouts` for pausing and resuming, `reach` for the agents
+//! that an assignment matches, and `overrides` for pins.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use fleet_api::assignments::{
+    Assignment as AssignmentJson, AssignmentPage, AssignmentPatch, AssignmentQuery, DeleteAssignment,
+    NewAssignment, SetRevision,
+};
+use fleet_core::assignments::NewRollout;
+use fleet_core::plan::Plan;
+use fleet_model::assignment::DEFAULT_BATCH_PERCENT;
+use fleet_model::assignment::slot::LAYER_PREFIX;
+use fleet_model::{Assignment, AssignmentState, Slot};
+use fleet_store::RevisionRow;
+use model::{AssignmentId, Role, Selector};
+use serde_json::json;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::version::{IfMatch, Tagged};
+
+use super::configs::unknown as unknown_config;
+use super::{config_json, strategy};
+use crate::context::Context;
+
+/// Lists assignments, highest priority first.
+#[utoipa::path(get, path = "/assignments", operation_id = "list_assignments", tag = "assignments",
+    params(AssignmentQuery),
+    responses((status = OK, description = "A page of results.", body = AssignmentPage)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+    parameters: Parameters,
+) -> Result<Json<AssignmentPage>, ApiError> {
+    let parameters = parameters.only(&["config", "state", "limit", "cursor"])?;
+    let state: Option<AssignmentState> = parameters.parse(
+        "state",
+        "rolling, paused, done, aborted, clearing, rolling back or rolled back",
+        |text| text.parse().ok(),
+    )?;
+    let after =
+        parameters.parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?;
+    let (after, limit): (usize, _) = (after.unwrap_or(0), parameters.limit()? as usize);
+    let plan = context.configs.plan();
+    let matches_config = |one: &&Assignment| {
+        let config = one.goal().and_then(|id| plan.revision(id)).map(|known| known.config.as_str());
+        parameters.get("config").is_none_or(|name| config == Some(name))
+    };
+    let is_visible = super::scope::visible(&context.configs, &caller).await?;
+    let matches_state =
+        |one: &&Assignment| is_visible(one.id) && state.is_none_or(|state| one.state == state);
+    let all: Vec<_> = plan.assignments().iter().filter(matches_state).filter(matches_config).collect();
+    let total = all.len();
+    let page: Vec<_> = all.into_iter().skip(after).take(limit).collect();
+    let stats = config_json::AssignmentStats::load(&context, &plan, page.iter().copied()).await?;
+    let items: Vec<_> = page.into_iter().map(|one| config_json::assignment(&stats, one)).collect();
+    let next = after + items.len();
+    let next_cursor = (next < total).then(|| next.to_string());
+    Ok(Json(AssignmentPage { items, next_cursor, total: total as u64 }))
+}
+
+/// Assigns a revision to agents matching a selector and starts a rollout. Requires the operator role.
+#[utoipa::path(post, path = "/assignments", operation_id = "create_assignment", tag = "assignments",
+    request_body = NewAssignment,
+    responses((status = CREATED, description = "The rollout has started.", body = AssignmentJson)))]
+pub(super) async fn create(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(new): Body<NewAssignment>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let NewAssignment { config, revision, selector: text, priority, batch_percent, strategy: requested } =
+        new;
+    let parsed_strategy = strategy::parse(requested)?;
+    let (row, slot) = revision_of(&context, &caller, &config, revision).await?;
+    let (priority, batch_percent) = (priority.unwrap_or(0), percent(batch_percent)?);
+    let selector = selector(&caller, &text)?;
+    let text = if caller.scope().is_some() { selector.to_string() } else { text };
+    let details = json!({ "config": config, "revision": row.number, "selector": text, "priority": priority,
+        "batch_percent": batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
+        "strategy": fleet_core::strategy::in_effect(&parsed_strategy, batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT)) });
+    let rollout = NewRollout {
+        config: row.config,
+        slot,
+        revision: row.id,
+        selector,
+        priority,
+        batch_percent: batch_percent.unwrap_or(DEFAULT_BATCH_PERCENT),
+        strategy: parsed_strategy,
+        author: caller.name(),
+    };
+    let entry = caller.entry("assignment.create", "assignment").with(None, Some(details));
+    let created = context.configs.assign(&context.server, rollout, entry).await?;
+    let json = to_json(&context, &created).await?;
+    Ok((StatusCode::CREATED, Tagged(created.version, Json(json))).into_response())
+}
+
+/// Shows an assignment and its rollout progress.
+#[utoipa::path(get, path = "/assignments/{id}", operation_id = "show_assignment", tag = "assignments",
+    params(("id" = String, Path, description = "The assignment's id.")),
+    responses((status = OK, description = "The assignment.", body = AssignmentJson)))]
+pub(super) async fn show(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(id): PathPart,
+) -> Result<Response, ApiError> {
+    let plan = context.configs.plan();
+    let found = find(&plan, &id)?;
+    respond(&context, found.clone()).await
+}
+
+/// Updates an assignment's selector, priority, batch size or strategy. Requires the operator role.
+#[utoipa::path(patch, path = "/assignments/{id}", operation_id = "change_assignment", tag = "assignments",
+    params(("id" = String, Path, description = "The assignment's id.")), request_body = AssignmentPatch,
+    responses((status = OK, description = "The updated assignment.", body = AssignmentJson)))]
+pub(super) async fn change(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+    version: IfMatch,
+    Body(patch): Body<AssignmentPatch>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let (id, entry) = (assignment_id(&id)?, caller.entry("assignment.change", format!("assignment/{id}")));
+    let to = patch.selector.as_deref().map(|text| selector(&caller, text)).transpose()?;
+    let batch_percent = percent(patch.batch_percent)?;
+    let parsed_strategy = strategy::with_batch(strategy::parse(patch.strategy)?, batch_percent);
+    let amend = move |assignment: &mut Assignment| {
+        assignment.strategy = parsed_strategy.clone().over(&assignment.strategy);
+        assignment.rollout_strategy = parsed_strategy.over(&assignment.rollout_strategy);
+        if let Some(selector) = to {
+            assignment.selector = selector;
+        }
+        assignment.priority = patch.priority.unwrap_or(assignment.priority);
+        assignment.batch_percent = batch_percent.unwrap_or(assignment.batch_percent);
+        assignment.rollout_percent = batch_percent.unwrap_or(assignment.rollout_percent);
+    };
+    let changed = context.configs.amend(&context.server, id, version.0, amend, entry).await?;
+    respond(&context, changed).await
+}
+
+/// Rolls out a revision; an older one rolls back, the same one retries. Requires the operator role.
+#[utoipa::path(post, path = "/assignments/{id}/revision", operation_id = "set_assignment_revision",
+    tag = "assignments", params(("id" = String, Path, description = "The assignment's id.")),
+    request_body = SetRevision,
+    responses((status = OK, description = "The rollout has started.", body = AssignmentJson)))]
+pub(super) async fn set_revision(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+    version: IfMatch,
+    Body(SetRevision { revision, batch_percent, strategy: requested }): Body<SetRevision>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let plan = context.configs.plan();
+    let found = find(&plan, &id)?;
+    let row = context.store.revision(found.config, revision).await?.map(|(row, _)| row);
+    let row =
+        row.ok_or_else(|| ApiError::not_found(format!("the configuration has no revision {revision}")))?;
+    let (id, batch) = (
+        found.id,
+        strategy::inherit(&plan, (found, &row), percent(batch_percent)?, strategy::parse(requested)?),
+    );
+    let entry = caller.entry("assignment.set-revision", format!("assignment/{id}"));
+    let changed = context.configs.set_revision(&context.server, id, version.0, row.id, batch, entry).await?;
+    respond(&context, changed).await
+}
+
+/// Deletes an assignment. Its agents keep their configuration, or with `clear` get an empty one first.
+/// Requires the operator role.
+#[utoipa::path(delete, path = "/assignments/{id}", operation_id = "delete_assignment", tag = "assignments",
+    params(("id" = String, Path, description = "The assignment's id."), DeleteAssignment),
+    responses((status = NO_CONTENT, description = "Deleted."),
+        (status = ACCEPTED, description = "The assignment is deleted once its agents are cleared.")))]
+pub(super) async fn remove(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+    version: IfMatch,
+    parameters: Parameters,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Operator)?;
+    let parameters = parameters.only(&["clear"])?;
+    let clear = parameters.parse("clear", "true or false", |text| text.parse().ok())?.unwrap_or(false);
+    let action = if clear { "assignment.clear" } else { "assignment.delete" };
+    let (id, entry) = (assignment_id(&id)?, caller.entry(action, format!("assignment/{id}")));
+    context.configs.unassign(&context.server, id, version.0, clear, entry).await?;
+    Ok(if clear { StatusCode::ACCEPTED } else { StatusCode::NO_CONTENT })
+}
+
+/// Returns a configuration's revision (the latest by default) and the slot that the name implies.
+pub(super) async fn revision_of(
+    context: &Context,
+    caller: &Caller,
+    config: &str,
+    number: Option<u32>,
+) -> Result<(RevisionRow, Slot), ApiError> {
+    let layer = config.strip_prefix(LAYER_PREFIX).filter(|name| !name.contains('/'));
+    let config = layer.unwrap_or(config);
+    let mut row = context
+        .store
+        .config(config)
+        .await?
+        .filter(|_| caller.can_access_config(config))
+        .ok_or_else(|| unknown_config(config))?;
+    if layer.is_some() {
+        row.slot = Slot::Layer(row.id);
+    }
+    let Some(number) = number else { return Ok((row.latest, row.slot)) };
+    let found = context.store.revision(row.id, number).await?.map(|(revision, _)| (revision, row.slot));
+    found.ok_or_else(|| ApiError::not_found(format!("{config} has no revision {number}")))
+}
+
+async fn to_json(context: &Context, assignment: &Assignment) -> Result<AssignmentJson, ApiError> {
+    let plan = context.configs.plan();
+    let stats = config_json::AssignmentStats::load(context, &plan, [assignment]).await?;
+    Ok(config_json::assignment(&stats, assignment))
+}
+
+pub(super) async fn respond(context: &Context, assignment: Assignment) -> Result<Response, ApiError> {
+    let json = to_json(context, &assignment).await?;
+    Ok(Tagged(assignment.version, Json(json)).into_response())
+}
+
+pub(super) fn find<'p>(plan: &'p Plan, id: &str) -> Result<&'p Assignment, ApiError> {
+    let id = assignment_id(id)?;
+    plan.assignment(id).ok_or_else(|| ApiError::not_found(format!("there is no assignment {id}")))
+}
+
+pub(super) fn assignment_id(text: &str) -> Result<AssignmentId, ApiError> {
+    let number = text.parse().map_err(|_| ApiError::parameter("id", "the assignment ID must be a number"))?;
+    Ok(AssignmentId(number))
+}
+
+/// Parses a selector and narrows it to the caller's scope.
+pub(super) fn selector(caller: &Caller, text: &str) -> Result<Selector, ApiError> {
+    let selector = Selector::parse(text)
+        .map_err(|error| ApiError::unprocessable(Some("selector".to_owned()), error.to_string()))?;
+    super::scope::confine(caller, selector)
+}
+
+pub(super) fn percent(percent: Option<u32>) -> Result<Option<u8>, ApiError> {
+    let Some(percent) = percent else { return Ok(None) };
+    match u8::try_from(percent) {
+        Ok(percent @ 1..=100) => Ok(Some(percent)),
+        _ => Err(ApiError::unprocessable(
+            Some("batch_percent".to_owned()),
+            "the batch size must be 1 to 100 percent",
+        )),
+    }
+}

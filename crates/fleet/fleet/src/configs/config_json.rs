@@ -1,0 +1,229 @@
+//! Converts configurations, assignments and previews to API types.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use agent_config::diff::{Difference, LineKind};
+use agent_config::{ConfigFile, ConfigFiles, Problem};
+use api_base::problem::ConfigProblem;
+use fleet_api::assignments::{Assignment as AssignmentJson, Pause, Progress};
+use fleet_api::configs::{
+    Change, ConfigDetail, ConfigSummary, Diff, DiffLine, File, FileDiff, FileSummary, Revision,
+    RevisionSummary,
+};
+use fleet_core::plan::{Plan, to_config_files};
+use fleet_model::assignment::rollout::Status;
+use fleet_model::{Assignment, AssignmentState, ConfigState};
+use fleet_store::{AgentName, AssignmentCount, ConfigRow, HistoryRow, MatchCounts, RevisionRow, StoredFile};
+use model::AssignmentId;
+use opamp_proto::InstanceUid;
+use redact::redact_message;
+use server_base::clock::rfc3339;
+use server_base::http::problem::ApiError;
+
+use super::strategy;
+use crate::context::Context;
+
+pub(crate) fn summary(row: &ConfigRow) -> ConfigSummary {
+    ConfigSummary {
+        name: row.name.clone(),
+        description: redact_message(&row.description),
+        revision: row.latest.number,
+        updated_at: rfc3339(row.latest.created_at),
+        author: row.latest.author.clone(),
+        assignments: row.assignments,
+        agents: row.agents,
+    }
+}
+
+pub(crate) fn detail(row: &ConfigRow, files: &ConfigFiles) -> ConfigDetail {
+    ConfigDetail {
+        summary: summary(row),
+        created_at: rfc3339(row.created_at),
+        files: files_json(files),
+        hash: hex::encode(&row.latest.hash),
+    }
+}
+
+pub(crate) fn revision(config: &str, row: RevisionRow, files: &ConfigFiles) -> Revision {
+    Revision {
+        config: config.to_owned(),
+        number: row.number,
+        author: row.author,
+        message: redact_message(&row.message),
+        created_at: rfc3339(row.created_at),
+        hash: hex::encode(row.hash),
+        files: files_json(files),
+    }
+}
+
+fn files_json(files: &ConfigFiles) -> Vec<File> {
+    let one = |file: &ConfigFile| File {
+        name: file.name.clone(),
+        content_type: file.content_type.clone(),
+        body: file.body.clone(),
+    };
+    files.iter().map(one).collect()
+}
+
+pub(crate) fn history(row: HistoryRow) -> RevisionSummary {
+    let HistoryRow { revision, files, assignments } = row;
+    let file = |(name, content_type, size)| FileSummary { name, content_type, size };
+    RevisionSummary {
+        number: revision.number,
+        author: revision.author,
+        message: redact_message(&revision.message),
+        created_at: rfc3339(revision.created_at),
+        hash: hex::encode(revision.hash),
+        files: files.into_iter().map(file).collect(),
+        assignments,
+    }
+}
+
+pub(crate) fn problem(problem: Problem) -> ConfigProblem {
+    let Problem { file, line, column, severity, message } = problem;
+    ConfigProblem { file, line, column, severity: severity.as_str().to_owned(), message }
+}
+
+/// Converts stored files, which were validated on write.
+pub(crate) fn files_of(stored: Vec<StoredFile>) -> Result<ConfigFiles, ApiError> {
+    to_config_files(&stored).map_err(|error| ApiError::internal(&error))
+}
+
+pub(crate) fn diff(difference: Difference) -> Diff {
+    let line = |line: agent_config::diff::Line| {
+        let (old, new) = match line.kind {
+            LineKind::Same { old, new } => (Some(old), Some(new)),
+            LineKind::Added { new } => (None, Some(new)),
+            LineKind::Removed { old } => (Some(old), None),
+        };
+        DiffLine { kind: line.kind.as_str().to_owned(), old, new, text: line.text }
+    };
+    let files = difference.files.into_iter().map(|file| FileDiff {
+        name: file.name,
+        change: file.change.as_str().to_owned(),
+        lines: file.lines.into_iter().map(line).collect(),
+    });
+    let changes = difference.changes.into_iter().map(|change| Change {
+        area: change.area.as_str().to_owned(),
+        name: change.name,
+        change: change.change.as_str().to_owned(),
+        detail: change.detail,
+    });
+    Diff { files: files.collect(), changes: changes.collect() }
+}
+
+/// Snapshot of the data needed to render assignments.
+pub(crate) struct AssignmentStats {
+    plan: Arc<Plan>,
+    counts: Vec<AssignmentCount>,
+    matches: HashMap<AssignmentId, MatchCounts>,
+    agents: HashMap<InstanceUid, AgentName>,
+    statuses: HashMap<AssignmentId, Status>,
+}
+
+impl AssignmentStats {
+    /// Loads the data for the given assignments.
+    pub(crate) async fn load<'a>(
+        context: &Context,
+        plan: &Arc<Plan>,
+        assignments: impl IntoIterator<Item = &'a Assignment>,
+    ) -> Result<Self, ApiError> {
+        let stopped_by = assignments.into_iter().filter_map(|one| one.pause.as_ref()?.agent).collect();
+        Ok(Self {
+            plan: plan.clone(),
+            matches: context.configs.match_counts(plan).await?,
+            counts: context.store.assignment_counts().await?,
+            agents: context.store.agent_names(stopped_by).await?,
+            statuses: server_base::lock(&context.configs.statuses).clone(),
+        })
+    }
+}
+
+/// Renders an assignment with its progress.
+pub(crate) fn assignment(stats: &AssignmentStats, one: &Assignment) -> AssignmentJson {
+    let AssignmentStats { plan, counts, matches, agents, statuses } = stats;
+    let stopped_by = one.pause.as_ref().and_then(|fault| agents.get(&fault.agent?));
+    let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let number =
+        |id: Option<model::RevisionId>| id.and_then(|id| plan.revision(id)).map(|known| known.number);
+    let known = one.goal().and_then(|id| plan.revision(id));
+    let has_applied = |count: &&AssignmentCount| {
+        (count.assignment, count.revision) == (one.id, one.goal())
+            && matches!(count.state, ConfigState::InSync | ConfigState::Drifted)
+    };
+    AssignmentJson {
+        id: one.id.to_string(),
+        config: known.map(|known| known.config.clone()).unwrap_or_default(),
+        selector: one.selector.to_string(),
+        priority: one.priority,
+        state: one.state.as_str().to_owned(),
+        revision: known.map_or(0, |known| known.number),
+        settled_revision: number(one.settled),
+        batch_percent: one.batch_percent.into(),
+        pause: one.pause.as_ref().map(|fault| Pause {
+            kind: fault.kind.as_str().to_owned(),
+            agent: fault.agent.map(|uid| uid.to_string()),
+            agent_name: stopped_by.and_then(|it| non_empty(&it.name)),
+            host: stopped_by.and_then(|it| non_empty(&it.host)),
+            text: plan.secrets.mask(&fault.text),
+        }),
+        progress: progress(one, counts, matches.get(&one.id).copied().unwrap_or_default()),
+        created_by: one.created_by.clone(),
+        created_at: rfc3339(one.created_at),
+        updated_at: rfc3339(one.updated_at),
+        kind: one.slot.kind().to_owned(),
+        layer: one.slot.is_layer(),
+        version: known.and_then(|known| known.version()),
+        unhealthy: counts.iter().filter(has_applied).map(|count| count.unhealthy).sum(),
+        rollout_batch_percent: Some(one.rollout_percent.into()),
+        strategy: fleet_core::strategy::json(&one.strategy),
+        rollout_strategy: fleet_core::strategy::in_effect(&one.rollout_strategy, one.rollout_percent),
+        stage: strategy::stage(plan, one, statuses.get(&one.id)),
+        gates: strategy::covered(one, statuses.get(&one.id)),
+    }
+}
+
+/// Computes the progress of the agents that an assignment controls.
+fn progress(one: &Assignment, counts: &[AssignmentCount], matches: MatchCounts) -> Progress {
+    let goal = one.goal();
+    let mut progress = Progress { outranked: matches.outranked, ..Progress::default() };
+    let mut offline = matches.offline;
+    for count in counts.iter().filter(|count| count.assignment == one.id) {
+        let agents = count.agents;
+        progress.matched += agents;
+        if count.state == ConfigState::NotConfigurable {
+            progress.incapable += agents;
+            continue;
+        }
+        progress.eligible += agents;
+        if !count.connected {
+            offline = offline.saturating_sub(agents);
+        }
+        if count.revision != goal {
+            match count.connected {
+                true => progress.waiting += agents,
+                false => progress.offline += agents,
+            }
+            continue;
+        }
+        progress.released += agents;
+        match count.state {
+            ConfigState::InSync | ConfigState::Drifted => progress.applied += agents,
+            ConfigState::Failed => progress.failed += agents,
+            _ => progress.applying += agents,
+        }
+    }
+    // `counts` lacks agents that matched a moment ago, and those that have been offline ever since.
+    if one.state != AssignmentState::Clearing {
+        // `matches` considers only capabilities, not platforms, signals or variables.
+        let unsuited = progress.incapable.saturating_sub(matches.incapable);
+        let missing = (matches.connected + matches.offline).saturating_sub(progress.eligible + unsuited);
+        progress.offline += missing.min(offline);
+        progress.waiting += missing.saturating_sub(offline);
+        progress.eligible += missing;
+        progress.incapable = progress.incapable.max(matches.incapable);
+        progress.matched = progress.eligible + progress.incapable;
+    }
+    progress
+}

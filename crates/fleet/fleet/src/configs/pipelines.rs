@@ -1,0 +1,120 @@
+//! A Collector's pipelines as a graph: of an agent with health and throughput, or of a revision with its changes.
+
+use agent_config::collector::Area;
+use agent_config::graph::{self, Component, Mark};
+use axum::Json;
+use axum::extract::State;
+use fleet_api::telemetry::{Pipeline, PipelineGraph, PipelineHealth, PipelineNode};
+use fleet_core::configs::config_tracker::sanitize_text;
+use fleet_core::telemetry::Window;
+use opamp_proto::Part;
+use opamp_proto::wire::{ComponentHealth, EffectiveConfig, Message};
+use server_base::clock::rfc3339;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Parameters, PathPart};
+
+use super::configs::{find, load_revision};
+use super::drafts::run_blocking;
+use crate::context::Context;
+
+/// Shows the pipelines of an agent's effective configuration, with component health and throughput.
+#[utoipa::path(get, path = "/agents/{uid}/pipelines", operation_id = "show_agent_pipelines", tag = "agents",
+    params(("uid" = String, Path, description = "The agent's instance_uid.")),
+    responses((status = OK, description = "The graph.", body = PipelineGraph)))]
+pub(super) async fn of_agent(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(uid): PathPart,
+) -> Result<Json<PipelineGraph>, ApiError> {
+    let uid = crate::context::instance_uid(&uid)?;
+    let agent = context.store.get_agent(uid).await?;
+    let parts = agent.ok_or_else(|| ApiError::not_found(format!("agent {uid} not found")))?.parts;
+    let draw = move || {
+        let config =
+            parts.get(Part::EffectiveConfig).and_then(|bytes| EffectiveConfig::decode(bytes.clone()).ok());
+        let pipelines = graph::of_effective(&config.and_then(|config| config.config_map).unwrap_or_default());
+        let health = parts.get(Part::Health).and_then(|bytes| ComponentHealth::decode(bytes.clone()).ok());
+        let window = context.configs.telemetry.read(uid, Window::clone);
+        json(&pipelines, health.as_ref(), window.as_ref())
+    };
+    Ok(Json(run_blocking(draw).await?))
+}
+
+/// Shows the pipelines of a revision, marked with what it changes.
+#[utoipa::path(get, path = "/configs/{name}/pipelines", operation_id = "show_config_pipelines", tag = "configs",
+    params(("name" = String, Path, description = "The configuration's name."),
+        ("revision" = Option<u32>, Query, description = "Default: the latest."),
+        ("from" = Option<u32>, Query, description = "The revision to compare with, or 0 for none. Default: the one before.")),
+    responses((status = OK, description = "The graph.", body = PipelineGraph)))]
+pub(super) async fn of_revision(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(name): PathPart,
+    parameters: Parameters,
+) -> Result<Json<PipelineGraph>, ApiError> {
+    let parameters = parameters.only(&["revision", "from"])?;
+    let number =
+        |parameter| parameters.parse(parameter, "a revision number", |text| text.parse::<u32>().ok());
+    let row = find(&context, &name).await?;
+    let revision = number("revision")?.unwrap_or(row.latest.number);
+    let (_, files) = load_revision(&context, &row, revision).await?;
+    let before = match number("from")?.unwrap_or(revision.saturating_sub(1)) {
+        0 => None,
+        from => Some(load_revision(&context, &row, from).await?.1),
+    };
+    Ok(Json(run_blocking(move || json(&graph::of_revision(&files, before.as_ref()), None, None)).await?))
+}
+
+fn json(
+    pipelines: &[graph::Pipeline],
+    health: Option<&ComponentHealth>,
+    window: Option<&Window>,
+) -> PipelineGraph {
+    let mark_name = |mark: Option<Mark>| mark.map(|mark| mark.as_str().to_owned());
+    let pipeline = |one: &graph::Pipeline| {
+        let signal = one.name.split('/').next().unwrap_or_default();
+        // A Bridge reports the health of each resource, and nothing about its components.
+        let health = match &one.resource {
+            Some(resource) => health.and_then(|root| root.component_health_map.get(resource)),
+            None => child(health, "pipeline", &one.name),
+        };
+        let node = |Component { id, area, mark }: &Component| PipelineNode {
+            id: id.clone(),
+            kind: area.as_str().to_owned(),
+            change: mark_name(*mark),
+            health: child(health, area.as_str(), id).map(health_json),
+            throughput: window
+                .filter(|_| *area != Area::Connector)
+                .and_then(|it| it.throughput(*area, id, signal)),
+        };
+        let [receivers, processors, exporters] =
+            one.lists.each_ref().map(|list| list.iter().map(node).collect());
+        Pipeline {
+            name: one.resource.as_ref().map_or_else(|| one.name.clone(), |it| format!("{it}: {}", one.name)),
+            signal: signal.to_owned(),
+            change: mark_name(one.mark),
+            health: health.map(health_json),
+            receivers,
+            processors,
+            exporters,
+        }
+    };
+    PipelineGraph {
+        pipelines: pipelines.iter().map(pipeline).collect(),
+        metrics_at: window.and_then(Window::at).map(rfc3339),
+    }
+}
+
+/// Looks up a health component. The Collector names them like `pipeline:traces` and `receiver:otlp`.
+fn child<'h>(health: Option<&'h ComponentHealth>, kind: &str, id: &str) -> Option<&'h ComponentHealth> {
+    health?.component_health_map.get(&format!("{kind}:{id}"))
+}
+
+fn health_json(health: &ComponentHealth) -> PipelineHealth {
+    PipelineHealth {
+        healthy: health.healthy,
+        status: sanitize_text(&health.status),
+        error: (!health.last_error.is_empty()).then(|| sanitize_text(&health.last_error)),
+    }
+}

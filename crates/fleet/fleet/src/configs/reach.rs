@@ -1,0 +1,248 @@
+//! Routes that list an assignment's agents and preview the agents that it would match.
+
+use axum::Json;
+use axum::extract::State;
+use fleet_api::assignments::{
+    AgentAssignment, AgentAssignmentList, AssignedAgent, AssignedPage, AssignedQuery, Preview, PreviewAgent,
+    PreviewRequest, RevisionRef,
+};
+use fleet_api::impact::Impact;
+use fleet_core::plan::Plan;
+use fleet_core::preview::impact::{Planned, Refused};
+use fleet_core::preview::{Proposal, missing_components};
+use fleet_model::assignment::DEFAULT_BATCH_PERCENT;
+use fleet_model::states::PreviewEffect;
+use fleet_model::{ConfigState, ConnectionState, Slot};
+use fleet_store::{AgentQuery, PreviewOutcome};
+use model::Selector;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, Parameters, PathPart};
+
+use super::assignments::{find, percent, revision_of, selector};
+use super::strategy;
+use crate::context::Context;
+
+/// Lists the agents governed by an assignment.
+#[utoipa::path(get, path = "/assignments/{id}/agents", operation_id = "list_assigned_agents", tag = "assignments",
+    params(("id" = String, Path, description = "The assignment's id."), AssignedQuery),
+    responses((status = OK, description = "A page of configurations, sorted by name.", body = AssignedPage)))]
+pub(super) async fn agents(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+    parameters: Parameters,
+) -> Result<Json<AssignedPage>, ApiError> {
+    let parameters = parameters.only(&["state", "limit", "cursor"])?;
+    let plan = context.configs.plan();
+    let found = find(&plan, &id)?;
+    let state = parameters.parse("state", "a configuration state, or waiting", |text| match text {
+        "waiting" => Some(ConfigState::Unmanaged),
+        other => other.parse().ok(),
+    })?;
+    let query = AgentQuery {
+        scope: caller.scope().cloned(),
+        assignment: Some(found.id),
+        slot: found.slot,
+        config_state: state.filter(|state| *state != ConfigState::Unmanaged),
+        waiting: state == Some(ConfigState::Unmanaged),
+        cursor: parameters
+            .parse("cursor", "the next_cursor of the previous page", |text| text.parse().ok())?,
+        limit: parameters.limit()?,
+        ..AgentQuery::default()
+    };
+    let mut page = context.fleet.list(query).await?;
+    if found.slot != Slot::Config {
+        let uids = page.items.iter().filter_map(|agent| agent.instance_uid.parse().ok()).collect();
+        let mut places = context.store.slot_placements(found.slot, uids).await?;
+        for agent in &mut page.items {
+            let place = agent.instance_uid.parse().ok().and_then(|uid| places.remove(&uid));
+            let state = place.and_then(|place| agent_assignment(&plan, &place));
+            (agent.config.state, agent.config.revision, agent.config.reason) = match state {
+                Some(state) => (state.state, state.revision, state.reason),
+                None => (ConfigState::Unmanaged.into(), None, None),
+            };
+        }
+    }
+    let goal = found.goal().and_then(|id| plan.revision(id)).map(|known| known.number);
+    let items = page.items.into_iter().map(|agent| AssignedAgent {
+        released: agent.config.revision.is_some() && agent.config.revision == goal,
+        instance_uid: agent.instance_uid,
+        name: agent.name,
+        host: agent.host,
+        connection: agent.state,
+        state: agent.config.state,
+        revision: agent.config.revision,
+        error: agent.config.reason,
+    });
+    Ok(Json(AssignedPage { items: items.collect(), next_cursor: page.next_cursor, total: page.total }))
+}
+
+/// Previews what a revision would delete or stop, which agents would get it, and why others would not. Changes nothing.
+#[utoipa::path(post, path = "/assignments/preview", operation_id = "preview_assignment", tag = "assignments",
+    request_body = PreviewRequest, responses((status = OK, description = "The agents that would receive \
+         it.", body = Preview)))]
+pub(super) async fn preview(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(request): Body<PreviewRequest>,
+) -> Result<Json<Preview>, ApiError> {
+    let PreviewRequest {
+        config,
+        revision,
+        selector: text,
+        priority,
+        batch_percent,
+        assignment,
+        limit,
+        strategy: requested,
+    } = request;
+    let (row, slot) = revision_of(&context, &caller, &config, revision).await?;
+    let plan = context.configs.plan();
+    let existing = find_visible(&context, &caller, &plan, assignment.as_deref()).await?;
+    let slot = existing.map(|one| one.slot).filter(|it| *it == Slot::Layer(row.config)).unwrap_or(slot);
+    let (percent, requested) = (percent(batch_percent)?, strategy::parse(requested)?);
+    let (percent, effective_strategy) = match existing {
+        Some(one) => strategy::inherit(&plan, (one, &row), percent, requested),
+        None => (percent.unwrap_or(DEFAULT_BATCH_PERCENT), requested),
+    };
+    let priority = priority.or(existing.map(|one| one.priority)).unwrap_or(0);
+    let limit = limit.unwrap_or(100).clamp(1, 500);
+    let selector = selector(&caller, &text)?;
+    crate::context::check_selector(&caller, &selector)?;
+    let proposal = Proposal { id: existing.map(|one| one.id), slot, selector: &selector, priority };
+    let mut found = context.configs.preview(proposal, row.id, limit).await?;
+    let (impact, refused) = match slot.is_config() {
+        true => context.configs.impact(Planned::Assignment(proposal), &row, limit).await?,
+        false => (Impact::default(), Refused::new()),
+    };
+    let places = context.store.slot_placements(slot, refused.keys().copied().collect()).await?;
+    for (agent, _) in refused.values() {
+        let count = match agent.connected {
+            _ if places.get(&agent.uid).is_some_and(|it| it.revision == Some(row.id)) => {
+                &mut found.already_applied
+            }
+            true => &mut found.would_apply,
+            false => &mut found.offline,
+        };
+        *count = count.saturating_sub(1);
+        found.not_configurable += 1;
+    }
+    let canaries = match effective_strategy.canary().map(Selector::parse) {
+        Some(Ok(canary)) => {
+            crate::context::check_selector(&caller, &canary)?;
+            let both = Selector::try_new([selector.requirements(), canary.requirements()].concat());
+            let both = both.map_err(|error| {
+                ApiError::unprocessable(Some("strategy.canary".into()), error.to_string())
+            })?;
+            context.configs.preview(Proposal { selector: &both, ..proposal }, row.id, 1).await?.would_apply
+        }
+        _ => 0,
+    };
+    let stages = effective_strategy.stage_sizes(percent, found.would_apply, canaries);
+    let missing_components = missing_components::find(&context.configs, proposal, row.id, limit).await?;
+    let coverage = context.configs.coverage(&context.server, proposal, row.id).await?;
+    Ok(Json(Preview {
+        matched: found.matched,
+        gets: found.would_apply,
+        changes: found.would_apply,
+        offline: found.offline,
+        incapable: found.not_configurable,
+        outranked: found.outranked,
+        overridden: found.overridden,
+        batches: u32::try_from(stages.len()).unwrap_or(u32::MAX),
+        total: found.matched,
+        agents: found.agents.into_iter().map(|agent| preview_agent(&plan, slot, agent, &refused)).collect(),
+        impact,
+        gates: Some(strategy::gates(coverage, slot, &effective_strategy, percent)),
+        missing_components,
+        stages,
+        strategy: fleet_core::strategy::in_effect(&effective_strategy, percent),
+    }))
+}
+
+async fn find_visible<'p>(
+    context: &Context,
+    caller: &Caller,
+    plan: &'p Plan,
+    id: Option<&str>,
+) -> Result<Option<&'p fleet_model::Assignment>, ApiError> {
+    let Some(id) = id else { return Ok(None) };
+    let (found, is_visible) = (find(plan, id)?, super::scope::visible(&context.configs, caller).await?);
+    let missing = || ApiError::not_found(format!("there is no assignment {}", found.id));
+    is_visible(found.id).then_some(Some(found)).ok_or_else(missing)
+}
+
+fn preview_agent(
+    plan: &Plan,
+    slot: Slot,
+    agent: fleet_store::PreviewAgent,
+    refused: &Refused,
+) -> PreviewAgent {
+    let non_empty = |text: String| (!text.is_empty()).then_some(text);
+    let (outcome, reason) = match agent.outcome {
+        _ if refused.contains_key(&agent.uid) => {
+            (PreviewEffect::NotConfigurable, refused.get(&agent.uid).map(|(_, reason)| reason.clone()))
+        }
+        PreviewOutcome::WouldApply => (PreviewEffect::Gets, None),
+        PreviewOutcome::AlreadyApplied => (PreviewEffect::HasIt, None),
+        PreviewOutcome::Offline => (PreviewEffect::Offline, Some("receives it on reconnect".to_owned())),
+        PreviewOutcome::NotConfigurable if slot.accepted_by(agent.capabilities) => {
+            (PreviewEffect::NotConfigurable, Some("no build for its os.type and host.arch".to_owned()))
+        }
+        PreviewOutcome::NotConfigurable => {
+            (PreviewEffect::NotConfigurable, Some(slot.unsupported_message().to_owned()))
+        }
+        PreviewOutcome::Unapproved => {
+            (PreviewEffect::NotConfigurable, Some("the agent is not approved".to_owned()))
+        }
+        PreviewOutcome::Overridden => (PreviewEffect::Overridden, Some("pinned to a revision".to_owned())),
+        PreviewOutcome::Outranked(id) => {
+            (PreviewEffect::Outranked, Some(format!("assignment {id} takes precedence")))
+        }
+    };
+    let state = agent.current.as_ref().map(|place| place.state.as_str().to_owned());
+    let current = agent.current.and_then(|place| place.revision).and_then(|id| plan.revision(id));
+    PreviewAgent {
+        instance_uid: agent.uid.to_string(),
+        name: non_empty(agent.name),
+        host: non_empty(agent.host),
+        connection: if agent.connected { ConnectionState::Connected } else { ConnectionState::Disconnected }
+            .into(),
+        outcome: outcome.into(),
+        reason,
+        now: current.map(|known| RevisionRef { config: known.config.clone(), revision: known.number }),
+        state,
+    }
+}
+
+/// Lists the layers, packages and connection profiles that are assigned to an agent.
+#[utoipa::path(get, path = "/agents/{uid}/assignments", operation_id = "list_agent_assignments", tag = "assignments",
+    params(("uid" = String, Path, description = "The agent's instance_uid.")),
+    responses((status = OK, description = "Each with its state on the agent.", body = AgentAssignmentList)))]
+pub(super) async fn of_agent(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(uid): PathPart,
+) -> Result<Json<AgentAssignmentList>, ApiError> {
+    let uid = crate::context::instance_uid(&uid)?;
+    super::overrides::require_agent(&context, uid).await?;
+    let (places, plan) = (context.store.agent_slots(uid).await?, context.configs.plan());
+    Ok(Json(AgentAssignmentList {
+        items: places.iter().filter_map(|place| agent_assignment(&plan, place)).collect(),
+    }))
+}
+
+fn agent_assignment(plan: &Plan, place: &fleet_model::ConfigPlacement) -> Option<AgentAssignment> {
+    let assignment = plan.assignment(place.assignment?)?;
+    let released = place.revision.and_then(|id| plan.revision(id));
+    Some(AgentAssignment {
+        assignment: assignment.id.to_string(),
+        kind: assignment.slot.kind().to_owned(),
+        config: plan.revision(assignment.goal()?)?.config.clone(),
+        revision: released.map(|known| known.number),
+        version: released.and_then(|known| known.version()),
+        state: place.state.as_str().to_owned(),
+        reason: (!place.reason.is_empty()).then(|| plan.secrets.mask(&place.reason)),
+    })
+}

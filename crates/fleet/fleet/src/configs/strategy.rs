@@ -1,0 +1,151 @@
+//! Converts rollout strategies and stages between API and model types.
+
+use fleet_api::assignments::{GateCoverage, RolloutStage, RolloutStrategy};
+use fleet_core::plan::Plan;
+use fleet_model::assignment::rollout::{Coverage, Phase, Status};
+use fleet_model::assignment::strategy::Record;
+use fleet_model::assignment::{ApprovalState, SlotContent, Strategy};
+use fleet_model::states::StagePhase;
+use fleet_model::{Assignment, AssignmentState, Slot};
+use fleet_store::RevisionRow;
+use model::Selector;
+use model::stages::{MAX_SOAK, MAX_STAGES};
+use serde::de::DeserializeOwned;
+use server_base::clock::rfc3339;
+use server_base::http::problem::ApiError;
+
+fn invalid(field: &str, rule: impl std::fmt::Display) -> ApiError {
+    ApiError::unprocessable(Some(format!("strategy.{field}")), format!("strategy.{field}: {rule}"))
+}
+
+fn parse_enum<T: DeserializeOwned>(
+    field: &str,
+    text: Option<String>,
+    rule: &str,
+) -> Result<Option<T>, ApiError> {
+    text.map(|text| serde_json::from_value(text.into()).map_err(|_| invalid(field, rule))).transpose()
+}
+
+/// Parses and validates a requested strategy.
+pub(super) fn parse(requested: RolloutStrategy) -> Result<Strategy, ApiError> {
+    let RolloutStrategy { soak_seconds, later_soak_seconds, telemetry_gate, .. } = requested;
+    for (field, seconds) in [("soak_seconds", soak_seconds), ("later_soak_seconds", later_soak_seconds)] {
+        if seconds.is_some_and(|seconds| seconds > MAX_SOAK.as_secs()) {
+            return Err(invalid(field, "must be at most 7 days"));
+        }
+    }
+    let is_valid = |stages: &[u32]| {
+        stages.len() <= MAX_STAGES
+            && stages.is_sorted_by(|a, b| a < b)
+            && stages.iter().all(|percent| (1..=100).contains(percent))
+    };
+    if !requested.stages.as_deref().is_none_or(is_valid) {
+        return Err(invalid("stages", "use up to 20 increasing percentages from 1 to 100, such as 1,10,50"));
+    }
+    let canary =
+        requested.canary.map(|text| Selector::parse(&text).map_err(|error| invalid("canary", error)));
+    let budget =
+        requested.failure_budget.map(|text| text.parse().map_err(|error| invalid("failure_budget", error)));
+    Ok(Strategy {
+        soak_seconds,
+        later_soak_seconds,
+        stages: requested.stages.map(|stages| stages.into_iter().map(|percent| percent as u8).collect()),
+        canary: canary.transpose()?.map(|selector| selector.to_string()),
+        approval: parse_enum("approval", requested.approval, "use none, first or every")?,
+        failure_budget: budget.transpose()?,
+        on_failure: parse_enum("on_failure", requested.on_failure, "use pause or rollback")?,
+        telemetry_gate,
+        record: None,
+    })
+}
+
+/// A batch size in a request replaces inherited stages.
+pub(super) fn with_batch(requested: Strategy, percent: Option<u8>) -> Strategy {
+    Strategy { stages: requested.stages.or_else(|| percent.map(|_| Vec::new())), ..requested }
+}
+
+/// The batch size and strategy of a rollout of an existing assignment to `revision`.
+pub(super) fn inherit(
+    plan: &Plan,
+    (assignment, revision): (&Assignment, &RevisionRow),
+    percent: Option<u8>,
+    requested: Strategy,
+) -> (u8, Strategy) {
+    let requested = with_batch(requested, percent);
+    let goal = assignment.goal().and_then(|id| plan.revision(id));
+    // A rollback goes to all agents at once: the bad revision must be removed quickly, and the older one is proven.
+    if goal.is_some_and(|goal| revision.number < goal.number) {
+        let percent = percent.unwrap_or(100);
+        return (percent, requested.over(&assignment.strategy.for_revert(percent)));
+    }
+    let is_retry = assignment.target == Some(revision.id);
+    let base = if is_retry { &assignment.rollout_strategy } else { &assignment.strategy };
+    (percent.unwrap_or(assignment.batch_percent), requested.over(base))
+}
+
+/// Returns a rollout's current stage. `status` is the latest status of its state machine.
+pub(super) fn stage(plan: &Plan, one: &Assignment, status: Option<&Status>) -> RolloutStage {
+    let mut stage =
+        RolloutStage { number: one.batches, started_at: rfc3339(one.rollout_started), ..Default::default() };
+    let mut released = 0;
+    for (_, grant) in plan.grants(one.id).filter(|(_, grant)| Some(grant.revision) == one.target) {
+        let is_stuck = grant.previous == SlotContent::Unknown && one.settled.is_none();
+        released += 1;
+        stage.failures += u64::from(grant.failure.is_some() && !grant.forgiven);
+        stage.reverted += u64::from(grant.reverted && !is_stuck);
+        stage.not_reverted += u64::from(grant.reverted && is_stuck);
+    }
+    stage.failures_allowed = one.rollout_strategy.budget().allows(released);
+    if one.state != AssignmentState::Rolling {
+        return stage;
+    }
+    // The stored approval is newer than the state machine's status.
+    let is_pending =
+        one.approval == ApprovalState::Pending && one.rollout_strategy.needs_approval(one.batches);
+    let phase = match status.and_then(|status| status.phase) {
+        _ if is_pending => Some(Phase::AwaitingApproval),
+        phase => phase.filter(|phase| *phase != Phase::AwaitingApproval),
+    };
+    stage.phase = Some(phase.map_or(StagePhase::Applying.as_str(), Phase::as_str).to_owned());
+    if let Some(Phase::Soaking(until)) = phase {
+        stage.soak_ends_at = Some(rfc3339(until));
+    }
+    if let Some(status) = status {
+        stage.failures_allowed = status.allowed;
+        stage.telemetry_agents = status.measured;
+    }
+    stage
+}
+
+/// Restricts the possible coverage to the gates that this strategy enables.
+pub(super) fn gates(possible: Coverage, slot: Slot, strategy: &Strategy, percent: u8) -> GateCoverage {
+    let (first, later) = strategy.soaks(percent);
+    let soaks = !first.max(later).is_zero();
+    let measures = soaks && strategy.telemetry_gate != Some(false) && slot != Slot::Telemetry;
+    let validates = slot.is_config() && !strategy.is_immediate(percent);
+    GateCoverage {
+        agents: possible.agents,
+        health: possible.health,
+        components: soaks.then_some(possible.components),
+        telemetry: measures.then_some(possible.telemetry),
+        validation: validates.then_some(possible.validation),
+    }
+}
+
+/// Returns the gate coverage of an assignment's current or last rollout, or `None` if it was not recorded.
+pub(super) fn covered(one: &Assignment, status: Option<&Status>) -> Option<GateCoverage> {
+    let live = status.filter(|_| one.state == AssignmentState::Rolling).map(|status| status.coverage);
+    let coverage = live.or(Record::of(one).map(|record| record.coverage))?;
+    Some(gates(coverage, one.slot, &one.rollout_strategy, one.rollout_percent))
+}
+
+/// Validates a configuration name with the same rules as the routes.
+pub fn check_config_name(name: &str) -> Result<(), ApiError> {
+    super::configs::config_name(name.to_owned()).map(drop)
+}
+
+/// Validates rollout settings with the same rules as the routes.
+pub fn check_rollout(batch_percent: Option<u32>, requested: &RolloutStrategy) -> Result<(), ApiError> {
+    super::assignments::percent(batch_percent)?;
+    parse(requested.clone()).map(drop)
+}

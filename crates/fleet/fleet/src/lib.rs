@@ -1,0 +1,35 @@
+//! The fleet routes of `/api/v1`, one module for each feature. The logic is in `fleet-core`.
+
+mod agents;
+mod cluster;
+mod configs;
+mod connections;
+mod context;
+mod custom_messages;
+mod enrolment;
+mod packages;
+mod restarts;
+mod targets;
+mod throughput;
+mod trust;
+
+pub use configs::strategy::{check_config_name, check_rollout};
+pub use context::Context;
+pub use fleet_core::runtime::{OPAMP_PATH, Runtime, Serving, Settings};
+use utoipa_axum::router::OpenApiRouter;
+
+/// The fleet routes of `/api/v1`.
+
+pub fn api() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(utoipa_axum::routes!(throughput::show))
+        .merge(agents::router())
+        .merge(cluster::router())
+        .merge(configs::router())
+        .merge(connections::routes::router())
+        .merge(packages::routes::router())
+        .merge(enrolment::router())
+        .merge(custom_messages::router())
+        .merge(restarts::router())
+        .merge(trust::router())
+}

@@ -1,0 +1,84 @@
+//! /api/v1/restarts.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use fleet_api::commands::{AgentRestart, NewAgentRestart, RestartedAgent};
+use fleet_model::restart::REQUESTED;
+use fleet_store::RestartRow;
+use model::Role;
+use serde_json::json;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, PathPart};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::context::Context;
+use crate::targets;
+
+const MAX_AGENTS: usize = 10_000;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new().routes(routes!(create)).routes(routes!(show))
+}
+
+/// Sends a restart command to all selected agents simultaneously. Requires the operator role.
+#[utoipa::path(post, path = "/restarts", operation_id = "restart_agents", tag = "agents", request_body = NewAgentRestart,
+    responses((status = CREATED, description = "The restart. Poll it until it is done.", body = AgentRestart)))]
+async fn create(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(new): Body<NewAgentRestart>,
+) -> Result<(StatusCode, Json<AgentRestart>), ApiError> {
+    caller.require(Role::Operator)?;
+    let seconds = new.timeout_seconds.unwrap_or(120);
+    if !(1..=3600).contains(&seconds) {
+        return Err(ApiError::parameter(
+            "timeout_seconds",
+            "the timeout must be between 1 second and 1 hour",
+        ));
+    }
+    let entry = caller.entry("agent.restart", "restart").with(None, Some(json!(new)));
+    let uids = targets::resolve(&context.store, &caller, new.agents, new.selector, false).await?;
+    if uids.is_empty() {
+        return Err(ApiError::not_found("no agents match"));
+    }
+    if uids.len() > MAX_AGENTS {
+        let detail = format!("{} agents match; at most {MAX_AGENTS} can be restarted at once", uids.len());
+        return Err(ApiError::parameter("selector", detail));
+    }
+    let id = fleet_core::restarts::begin(&context.server, uids, Duration::from_secs(seconds), entry).await?;
+    Ok((StatusCode::CREATED, show(State(context), caller, PathPart(id.to_string())).await?))
+}
+
+/// Shows the outcome of a restart. The last 100 are kept.
+#[utoipa::path(get, path = "/restarts/{id}", operation_id = "show_restart", tag = "agents",
+    params(("id" = String, Path, description = "The restart's id.")),
+    responses((status = OK, description = "The restart.", body = AgentRestart)))]
+async fn show(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<AgentRestart>, ApiError> {
+    let number = id.parse().map_err(|_| ApiError::parameter("id", "the id of a restart is a number"))?;
+    let mut rows = context.store.restart(number).await?;
+    if caller.scope().is_some() {
+        let labels = context.store.labels_of(rows.iter().map(|row| row.uid).collect()).await?;
+        let mut is_visible = labels.iter().map(|(_, labels)| caller.can_access_agent(labels));
+        rows.retain(|_| is_visible.next() == Some(true));
+    }
+    if rows.is_empty() {
+        return Err(ApiError::not_found(format!("restart {id} not found")));
+    }
+    let done = rows.iter().all(|row| row.state != REQUESTED);
+    let agent = |RestartRow { uid, name, host, state }| RestartedAgent {
+        instance_uid: uid.to_string(),
+        name,
+        host,
+        state,
+    };
+    Ok(Json(AgentRestart { id, done, agents: rows.into_iter().map(agent).collect() }))
+}

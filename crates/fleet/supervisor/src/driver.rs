@@ -1,0 +1,381 @@
+//! The event loop: feeds offers, process events and timers to the state machine, and executes its actions. Offers are
+//! tried one at a time, so a failure always has one cause.
+
+mod agent;
+mod custom;
+mod launcher;
+mod standby;
+mod startup;
+mod telemetry;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fleet_model::remote_config::{OUTPUT_CAPABILITY, VALIDATE_CAPABILITY};
+use launcher::{Identity, Launcher};
+use nix::sys::signal::Signal;
+use opamp_client::{Client, Event, Events, Notification};
+use opamp_proto::agent::Status;
+use opamp_proto::{Moment, wire};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use crate::description;
+use crate::machine::{Action, Input, Machine, Slot, Transition};
+use crate::plan::{Desired, Plan};
+use crate::settings::{Mode, Settings};
+use crate::storage::{Storage, Takeover};
+use crate::uplink::{Change, Job};
+use crate::user::Account;
+
+struct Driver {
+    launcher: Arc<Launcher>,
+    machine: Machine,
+    clock: Instant,
+    client: Client,
+    notifications: Events,
+    /// Jobs from the client's hooks.
+    offers: mpsc::UnboundedReceiver<Job>,
+    queue: VecDeque<Job>,
+    current: Arc<Plan>,
+    trial: Option<Trial>,
+    validation: JoinSet<Result<Box<Prepared>, String>>,
+    run: Option<agent::Run>,
+    telemetry: Option<telemetry::Telemetry>,
+    /// The agent's last reported description.
+    description: wire::AgentDescription,
+    /// The error from probing the Collector at startup, if any.
+    probe_error: Option<String>,
+    server_capabilities: Vec<String>,
+    was_connected: bool,
+    is_connected: bool,
+    validator: mpsc::Sender<Desired>,
+    /// The Collector's own metrics.
+    metrics: Option<watch::Receiver<Bytes>>,
+}
+
+struct Trial {
+    job: Job,
+    plan: Arc<Plan>,
+    prepared: Prepared,
+    /// The agent's output belongs to this trial.
+    validated: bool,
+}
+
+/// Results of validation that the rest of the trial uses.
+#[derive(Default)]
+struct Prepared {
+    /// The identity of an upgraded Collector.
+    identity: Option<Identity>,
+    standby: Option<standby::Standby>,
+}
+
+pub(crate) async fn run(
+    settings: Settings,
+    storage: Storage,
+    takeover: Takeover,
+    account: Option<Account>,
+) -> Result<(), String> {
+    let listen = |kind| signal(kind).map_err(|error| format!("cannot handle signals: {error}"));
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut hangup = listen(SignalKind::hangup())?;
+    let mut stop_requested = async || {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    };
+    let mut driver = tokio::select! {
+        driver = startup::start(settings, storage, takeover, account) => driver?,
+        () = stop_requested() => return Ok(()),
+    };
+    while driver.advance() {
+        tokio::select! {
+            input = driver.next_input() => driver.handle(input).await,
+            _ = hangup.recv() => driver.enqueue(Change::Reread),
+            () = stop_requested() => driver.feed(Input::Shutdown),
+        }
+    }
+    driver.client.stop().await;
+    Ok(())
+}
+
+enum Wakeup {
+    Agent(crate::process::Event),
+    Server(Notification),
+    Offer(Job),
+    Validated(Result<Box<Prepared>, String>),
+    Metrics(Bytes),
+    Timer,
+}
+
+impl Driver {
+    /// Safe to cancel.
+    async fn next_input(&mut self) -> Wakeup {
+        let deadline = self.machine.poll_timeout().map(|moment| self.clock + Duration::from_millis(moment.0));
+        let (run, metrics) = (&mut self.run, &mut self.metrics);
+        let export = async {
+            let metrics = metrics.as_mut()?;
+            metrics.changed().await.ok()?;
+            Some(Bytes::clone(&metrics.borrow_and_update()))
+        };
+        tokio::select! {
+            // After a stall of this process, pending agent events take precedence over any deadline.
+            biased;
+            Some(event) = async { run.as_mut()?.events.recv().await } => Wakeup::Agent(event),
+            Some(result) = self.validation.join_next() => {
+                Wakeup::Validated(result.unwrap_or_else(|error| Err(error.to_string())))
+            }
+            Some(job) = self.offers.recv() => Wakeup::Offer(job),
+            Some(()) = async { sleep_until(deadline?).await; Some(()) } => Wakeup::Timer,
+            Some(notification) = self.notifications.next_notification() => Wakeup::Server(notification),
+            Some(export) = export => Wakeup::Metrics(export),
+            else => std::future::pending().await,
+        }
+    }
+
+    async fn handle(&mut self, wakeup: Wakeup) {
+        match wakeup {
+            Wakeup::Agent(event) => self.handle_event(event).await,
+            Wakeup::Server(notification) => self.handle_notification(notification),
+            Wakeup::Offer(job) => self.queue.push_back(job),
+            Wakeup::Metrics(export) => self.relay_metrics(export).await,
+            Wakeup::Timer => self.feed(Input::Timer),
+            Wakeup::Validated(result) => {
+                let Some(trial) = &mut self.trial else { return };
+                trial.validated = result.is_ok();
+                let result = result.map(|prepared| trial.prepared = *prepared);
+                self.feed(Input::Validated(result));
+            }
+        }
+    }
+
+    fn feed(&mut self, input: Input) {
+        let now = Moment(u64::try_from(self.clock.elapsed().as_millis()).unwrap_or(u64::MAX));
+        self.machine.handle(now, input);
+    }
+
+    fn handle_notification(&mut self, notification: Notification) {
+        let connection = self.run.as_ref().and_then(|run| run.connection.as_ref());
+        let has_fallback =
+            matches!(&self.launcher.settings.mode, Mode::Collector(mode) if !mode.fallback.is_empty());
+        let change = match notification {
+            Notification::Event(Event::RemoteConfig(offer)) => Change::Remote(wire::AgentRemoteConfig {
+                config: Some(offer.config),
+                config_hash: offer.hash,
+            }),
+            Notification::Event(Event::RestartRequested) => Change::Restart,
+            Notification::Event(Event::InstanceUidChanged { new, .. }) => {
+                self.report_description();
+                Change::InstanceUid(new)
+            }
+            Notification::Event(Event::Connected { .. }) => {
+                self.was_connected = true;
+                self.is_connected = true;
+                Change::Fallback(false)
+            }
+            Notification::Event(Event::Disconnected { .. }) if has_fallback && !self.was_connected => {
+                Change::Fallback(self.current.desired.remote.is_none())
+            }
+            Notification::Event(Event::Disconnected { .. }) => {
+                self.is_connected = false;
+                return;
+            }
+            Notification::CustomMessage(message) if message.capability == VALIDATE_CAPABILITY => {
+                return self.request_validation(message.data);
+            }
+            Notification::CustomMessage(message) if message.capability == OUTPUT_CAPABILITY => {
+                return self.send_output(&message.data);
+            }
+            Notification::ServerCustomCapabilities(names) => {
+                connection.inspect(|connection| connection.set_custom_capabilities(names.clone()));
+                self.server_capabilities = names;
+                return;
+            }
+            Notification::CustomMessage(message) => {
+                if connection.is_none_or(|connection| connection.send_custom_message(&message).is_err()) {
+                    tracing::warn!(
+                        capability = message.capability,
+                        "dropped a custom message for the Collector"
+                    );
+                }
+                return;
+            }
+            _ => return,
+        };
+        self.enqueue(change);
+    }
+
+    /// Only the latest change of each kind matters, which also bounds the queue.
+    fn enqueue(&mut self, change: Change) {
+        self.queue.retain(|job| std::mem::discriminant(&job.change) != std::mem::discriminant(&change));
+        self.queue.push_back(Job { change, reply: None });
+    }
+
+    /// Executes pending actions and starts queued jobs. Returns false when the supervisor should exit.
+    fn advance(&mut self) -> bool {
+        loop {
+            while let Some(action) = self.machine.poll_action() {
+                if action == Action::Exit {
+                    return false;
+                }
+                self.perform(action);
+            }
+            if self.machine.is_busy() {
+                return true;
+            }
+            let Some(job) = self.queue.pop_front() else { return true };
+            self.propose(job);
+        }
+    }
+
+    fn propose(&mut self, job: Job) {
+        let (settings, mut desired) = (&self.launcher.settings, self.current.desired.clone());
+        if matches!(job.change, Change::Remote(_) | Change::Restart | Change::Reread) {
+            desired.reread(&settings.mode);
+        }
+        let is_restart = matches!(job.change, Change::Restart);
+        match &job.change {
+            Change::Restart | Change::Reread => {}
+            Change::Connections(connections) => desired.connections.clone_from(connections),
+            Change::Remote(remote) => {
+                desired.remote = Some(remote.clone());
+                desired.fallback = false;
+            }
+            Change::Telemetry(telemetry) => desired.telemetry.clone_from(telemetry),
+            Change::Executable(path) => desired.executable.clone_from(path),
+            Change::Uninstall(directory) if desired.executable.starts_with(directory) => {
+                desired.executable.clone_from(&settings.agent.executable);
+            }
+            Change::Uninstall(_) => {}
+            Change::InstanceUid(uid) => desired.instance_uid = *uid,
+            Change::Fallback(fallback) => desired.fallback = *fallback,
+        }
+
+        if desired == self.current.desired && !matches!(job.change, Change::Remote(_) | Change::Restart) {
+            return self.finish(job, Ok(()));
+        }
+        match Plan::render(settings, desired, self.launcher.port()) {
+            Ok(plan) => {
+                let transition =
+                    self.current.transition(&plan, settings.agent.reload.is_some() && !is_restart);
+                if transition == Transition::None && (is_restart || matches!(job.change, Change::Reread)) {
+                    return self.leave_unchanged(job, Ok(()));
+                }
+                tracing::info!(?transition, "trying a change");
+                self.trial =
+                    Some(Trial { job, plan: Arc::new(plan), prepared: Prepared::default(), validated: true });
+                self.feed(Input::Propose(transition));
+            }
+            Err(reason) => self.leave_unchanged(job, Err(reason)),
+        }
+    }
+
+    /// Ends a job that has not touched the agent. A restart command still restarts it.
+    fn leave_unchanged(&mut self, job: Job, result: Result<(), String>) {
+        if matches!(job.change, Change::Restart) {
+            self.feed(Input::Restart);
+        }
+        self.finish(job, result);
+    }
+
+    fn plan(&self, slot: Slot) -> Arc<Plan> {
+        self.trial
+            .as_ref()
+            .filter(|_| slot == Slot::Candidate)
+            .map_or(&self.current, |trial| &trial.plan)
+            .clone()
+    }
+
+    fn perform(&mut self, action: Action) {
+        match action {
+            Action::Validate => self.validate(),
+            Action::Start(slot) => {
+                if let Err(reason) = self.start_agent(self.plan(slot)) {
+                    self.feed(Input::Exited(reason));
+                }
+            }
+            Action::Reload(slot) => {
+                if let Err(reason) = self.reload_agent(self.plan(slot)) {
+                    self.feed(Input::ReloadFailed(reason));
+                }
+            }
+            Action::Terminate => self.signal(self.launcher.settings.agent.stop_signal),
+            Action::Kill => self.signal(Signal::SIGKILL),
+            Action::Check => self.check_agent(),
+            Action::Commit => {
+                let result = match self.trial.as_ref().map(|trial| &trial.job.change) {
+                    Some(Change::Remote(remote)) => self.launcher.storage.commit(remote),
+                    _ => Ok(()),
+                };
+                self.feed(Input::Committed(result));
+            }
+            Action::Accept => self.accept(),
+            Action::Reject(reason) => {
+                let Some(trial) = self.trial.take() else { return };
+                match trial.validated {
+                    true => self.finish(trial.job, Err(self.explain(&reason))),
+                    false => self.leave_unchanged(trial.job, Err(reason)),
+                }
+            }
+            Action::ForwardHealth => self.run.iter().for_each(|run| self.report_health(run.health.clone())),
+            Action::ReportDown(reason) => self.report_down(&reason),
+            Action::ReportIdle => {
+                let result = self.probe_error.clone().map_or(Ok(()), Err);
+                self.probe_error.iter().for_each(|reason| tracing::error!("{reason}"));
+                self.report_health(description::health("no configuration", result, 0));
+                self.client.set_effective_config(wire::AgentConfigMap::default());
+            }
+            Action::Exit => {}
+        }
+    }
+
+    fn validate(&mut self) {
+        let (launcher, plan) = (self.launcher.clone(), self.plan(Slot::Candidate));
+        let upgrade = plan.desired.executable != self.current.desired.executable;
+        let restarts =
+            self.current.transition(&plan, launcher.settings.agent.reload.is_some()) == Transition::Restart;
+        let overlap = restarts && self.run.as_ref().is_some_and(|run| run.connection.is_some());
+        self.validation.spawn(async move {
+            let identity = launcher.validate(&plan, upgrade).await?;
+            let standby = if overlap { standby::Standby::start(&launcher, plan).await } else { None };
+            Ok(Box::new(Prepared { identity, standby }))
+        });
+    }
+
+    fn signal(&self, signal: Signal) {
+        self.run.iter().for_each(|run| run.process.signal(signal));
+    }
+
+    fn accept(&mut self) {
+        let Some(Trial { job, plan, prepared, .. }) = self.trial.take() else { return };
+        if let Some(Identity { description, components }) = prepared.identity.filter(|_| plan.files.is_none())
+        {
+            self.description = description;
+            self.probe_error = None;
+            self.report_description();
+            self.client.set(Status::AvailableComponents(components));
+        }
+        self.current = plan;
+        self.finish(job, Ok(()));
+    }
+
+    fn finish(&self, job: Job, result: Result<(), String>) {
+        if let Err(reason) = &result {
+            tracing::warn!("change rejected: {reason}");
+        }
+        match (job.change, job.reply, result) {
+            (Change::Remote(remote), _, Ok(())) => {
+                tracing::info!("remote configuration applied");
+                self.client.config_applied(remote.config_hash);
+            }
+            (Change::Remote(remote), _, Err(reason)) => self.client.config_failed(remote.config_hash, reason),
+            (_, Some(reply), result) => drop(reply.send(result)),
+            (_, None, _) => {}
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Packs build contexts into reproducible tar archives. Blobs are cut between files, at places that depend only on
+//! names and sizes, so a changed file changes few blobs and the rest need no upload.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Read as _, Write};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use compose::dockerignore::Ignore;
+use host_proto::limits::MAX_BLOB;
+use host_proto::task::is_remote;
+use hosting_api::builds::BuildFiles;
+use sha2::{Digest, Sha256};
+use tar::{Builder, EntryType, Header};
+
+use crate::{Blobs, Origin};
+
+/// Maximum context size, in bytes.
+const MAX_CONTEXT: u64 = 1 << 30;
+/// Maximum size of a Dockerfile or ignore file, in bytes.
+const MAX_TEXT: u64 = 1 << 20;
+/// A file of this size gets blobs of its own.
+const LARGE_FILE: u64 = 256 << 10;
+/// A blob may end before a small file once it has this size.
+const MIN_BLOB: usize = 128 << 10;
+
+/// Reads the local files of builds.
+#[derive(Default)]
+pub(crate) struct Packer {
+    pub(crate) blobs: Blobs,
+    /// Services often share a context.
+    packed: BTreeMap<(PathBuf, String), Vec<String>>,
+}
+
+/// The path of a build's Dockerfile, if that is a local file.
+pub(crate) fn dockerfile(origin: &Origin, project: &Path, build: &compose::Build) -> Option<PathBuf> {
+    let context = origin.locate(project, &build.context);
+    // Docker also finds the name in lower case.
+    let lower = Some(context.join("dockerfile"))
+        .filter(|it| origin.exists(it) && !origin.exists(&context.join("Dockerfile")));
+    let path = build
+        .dockerfile
+        .as_ref()
+        .map(|it| context.join(it))
+        .or(lower)
+        .unwrap_or_else(|| context.join("Dockerfile"));
+    (build.dockerfile_inline.is_none() && !is_remote(&build.context)).then(|| path.components().collect())
+}
+
+impl Packer {
+    pub(crate) fn add(
+        &mut self,
+        origin: &Origin,
+        project: &Path,
+        build: &compose::Build,
+    ) -> io::Result<BuildFiles> {
+        let mut files = BuildFiles::default();
+        let dockerfile = dockerfile(origin, project, build);
+        if let Some(path) = &dockerfile {
+            files.dockerfile = read_text(origin, path)?;
+        }
+        for context in build.local_contexts() {
+            let root = origin.locate(project, context);
+            origin.check(&root).map_err(with_path(&root))?;
+            let own = dockerfile
+                .iter()
+                .filter(|_| *context == build.context)
+                .map(|it| it.with_added_extension("dockerignore"));
+            let ignore_file = own.chain([root.join(".dockerignore")]).find(|it| origin.has_file(it));
+            let rules =
+                ignore_file.as_deref().map(|it| read_text(origin, it)).transpose()?.unwrap_or_default();
+            let key = (root.canonicalize().map_err(with_path(&root))?, rules);
+            if !self.packed.contains_key(&key) {
+                let ignore = Ignore::parse(&key.1)
+                    .map_err(|error| io::Error::other(format!(".dockerignore: {error}")))?;
+                let chunks =
+                    Chunks { blobs: &mut self.blobs, list: Vec::new(), pending: Vec::new(), total: 0 };
+                let mut archive = Builder::new(chunks);
+                pack(origin, &mut archive, &root, Path::new(""), &ignore)?;
+                let mut chunks = archive.into_inner()?;
+                chunks.cut();
+                self.packed.insert(key.clone(), chunks.list);
+            }
+            files.contexts.insert(context.clone(), self.packed[&key].clone());
+        }
+        Ok(files)
+    }
+}
+
+fn with_path(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+fn read_text(origin: &Origin, path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    origin
+        .open(path)
+        .and_then(|it| it.take(MAX_TEXT + 1).read_to_end(&mut bytes))
+        .map_err(with_path(path))?;
+    if bytes.len() as u64 > MAX_TEXT {
+        return Err(with_path(path)(io::Error::other("larger than 1 MiB")));
+    }
+    crate::files::decode(&bytes, &path.display().to_string()).map_err(|it| io::Error::other(it.to_string()))
+}
+
+/// Adds the entries of a directory in name order. Modes are kept; owners and times are not, as in `docker build`.
+fn pack(
+    origin: &Origin,
+    archive: &mut Builder<Chunks<'_>>,
+    root: &Path,
+    directory: &Path,
+    ignore: &Ignore,
+) -> io::Result<()> {
+    let listed = fs::read_dir(root.join(directory)).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let mut entries = match listed {
+        Err(_) if ignore.excludes(directory) => return Ok(()),
+        listed => listed.map_err(with_path(&root.join(directory)))?,
+    };
+    entries.sort_by_key(fs::DirEntry::file_name);
+    for entry in entries {
+        let (name, path) = (directory.join(entry.file_name()), entry.path());
+        let meta = entry.metadata().map_err(with_path(&path))?;
+        let excluded = ignore.excludes(&name);
+        let mut header = Header::new_gnu();
+        header.set_mode(origin.permissions(&meta).0 & 0o7777);
+        header.set_size(0);
+        if meta.is_dir() && !excluded {
+            header.set_entry_type(EntryType::Directory);
+            archive.append_data(&mut header, &name, io::empty())?;
+        }
+        if meta.is_dir() && (!excluded || ignore.may_keep_below(&name)) {
+            pack(origin, archive, root, &name, ignore)?;
+        } else if meta.is_symlink() && !excluded {
+            header.set_entry_type(EntryType::Symlink);
+            archive.append_link(&mut header, &name, fs::read_link(&path).map_err(with_path(&path))?)?;
+        } else if meta.is_file() && !excluded {
+            let (chunks, is_large) = (archive.get_mut(), meta.len() >= LARGE_FILE);
+            if chunks.total + meta.len() > MAX_CONTEXT {
+                return Err(with_path(&path)(io::Error::other(
+                    "the context exceeds 1 GiB here; list large directories in .dockerignore",
+                )));
+            }
+            if is_large
+                || (chunks.pending.len() >= MIN_BLOB && Sha256::digest(name.as_os_str().as_bytes())[0] < 16)
+            {
+                chunks.cut();
+            }
+            // A file that changes size meanwhile must not corrupt the archive.
+            let content =
+                fs::File::open(&path).map_err(with_path(&path))?.chain(io::repeat(0)).take(meta.len());
+            header.set_size(meta.len());
+            archive.append_data(&mut header, &name, content)?;
+            if is_large {
+                archive.get_mut().cut();
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Collects an archive as blobs.
+struct Chunks<'a> {
+    blobs: &'a mut Blobs,
+    list: Vec<String>,
+    pending: Vec<u8>,
+    total: u64,
+}
+
+impl Chunks<'_> {
+    fn cut(&mut self) {
+        if !self.pending.is_empty() {
+            let sha256 = hex::encode(Sha256::digest(&self.pending));
+            self.blobs.insert(sha256.clone(), std::mem::take(&mut self.pending));
+            self.list.push(sha256);
+        }
+    }
+}
+
+impl Write for Chunks<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let length = bytes.len().min(MAX_BLOB - self.pending.len());
+        self.pending.extend_from_slice(&bytes[..length]);
+        self.total += length as u64;
+        if self.pending.len() == MAX_BLOB {
+            self.cut();
+        }
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn packed(root: &Path) -> (Vec<String>, Blobs) {
+        let mut packer = Packer::default();
+        let files = packer
+            .add(
+                &Origin::Local(|_| {}),
+                root,
+                &compose::Build { context: ".".to_owned(), ..Default::default() },
+            )
+            .unwrap();
+        (files.contexts["."].clone(), packer.blobs)
+    }
+
+    #[test]
+    fn ignored_files_are_left_out_and_one_edit_changes_few_blobs() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        fs::write(root.join("Dockerfile"), "FROM scratch\n").unwrap();
+        fs::write(root.join(".dockerignore"), ".env\nDockerfile\n").unwrap();
+        fs::write(root.join(".env"), "PASSWORD=1").unwrap();
+        for number in 0..600 {
+            fs::write(root.join(format!("file-{number:03}")), format!("{number:05}").repeat(2000)).unwrap();
+        }
+        let (before, blobs) = packed(root);
+        let bytes: Vec<u8> = before.iter().flat_map(|it| blobs[it].clone()).collect();
+        let mut archive = tar::Archive::new(bytes.as_slice());
+        let names: Vec<_> =
+            archive.entries().unwrap().map(|it| it.unwrap().path().unwrap().into_owned()).collect();
+        assert_eq!(
+            (names.len(), &names[..2]),
+            (601, &[PathBuf::from(".dockerignore"), "file-000".into()][..])
+        );
+        fs::write(root.join("file-010"), "x".repeat(14_000)).unwrap();
+        let (after, _) = packed(root);
+        let changed = after.iter().filter(|it| !before.contains(it)).count();
+        assert!(before.len() > 10 && (1..=2).contains(&changed), "{changed} of {}", before.len());
+    }
+}

@@ -1,0 +1,431 @@
+//! Reads Compose files and exactly the variables and files that they reference. Nothing else is read or sent.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::path::{Component, Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use compose::{Input, Lookup, ReferenceKind, SecretSource, SourceFile, dotenv};
+use hosting_api::services::{Deploy, TextFile};
+
+use crate::{Error, Kind, Options, Origin};
+
+/// Default file names, in Docker Compose's order of precedence.
+const NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+/// Names of the override file that is merged over the default file.
+const OVERRIDES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+/// The server's size limit for a secret or config.
+const MAX_CONTENT: u64 = 512 << 10;
+
+/// The inputs of a deployment.
+pub struct Sources {
+    pub project: String,
+    /// The sources of relative bind mounts, from the project directory.
+    pub binds: BTreeSet<String>,
+    pub(crate) deploy: Deploy,
+    pub(crate) directory: PathBuf,
+    /// The services that are built.
+    pub(crate) builds: BTreeMap<String, compose::Build>,
+}
+
+/// Compose files and variables that have been found but not interpreted.
+pub struct Project<'a> {
+    options: &'a Options,
+    variables: Variables<'a>,
+    files: Vec<TextFile>,
+    directory: PathBuf,
+}
+
+impl<'a> Project<'a> {
+    /// Reads the Compose files and `.env`. If the options name no files, searches from `start`.
+    pub fn open(origin: &'a Origin, start: &Path, options: &'a Options) -> Result<Self, Error> {
+        let mut variables = Variables {
+            origin,
+            from_files: BTreeMap::new(),
+            stored: BTreeMap::new(),
+            used: RefCell::default(),
+        };
+        // The first env file can choose the Compose files, whose directory can have a `.env` of its own.
+        let first = if options.files.is_empty() { start.to_owned() } else { directory_of(&options.files) };
+        variables.load(options, &first)?;
+        let paths = compose_files(start, options, &variables)?;
+        let directory = directory_of(&paths);
+        if directory != first {
+            variables.load(options, &directory)?;
+        }
+        let files =
+            paths.iter().map(|path| read_compose_file(origin, path)).collect::<Result<Vec<_>, _>>()?;
+        let project = Self { options, variables, files, directory };
+        if let Some(name) = project.requested_name().filter(|name| !hosting_model::service::is_name(name)) {
+            return Err(Error::new(Kind::Usage, format!("--project: invalid project name {name:?}"))
+                .hint("Use at most 55 lowercase letters and digits, with _ and - allowed in between."));
+        }
+        Ok(project)
+    }
+
+    /// The project's name, if it has one.
+    pub fn name(&self) -> Option<String> {
+        let reader = self.reader();
+        self.requested_name()
+            .or_else(|| reader.with_input(None, compose::declared_name))
+            .or_else(|| reader.name_of_directory())
+    }
+
+    /// Interprets the files. `stored` are the project's variables on the server, which override all others and are
+    /// not sent.
+    pub fn read(mut self, stored: BTreeMap<String, String>) -> Result<Sources, Error> {
+        self.variables.stored = stored;
+        let mut reader = self.reader();
+        // A name in the files is left to the loader, which reports an invalid one with its line.
+        let is_declared = || reader.with_input(None, compose::declared_name).is_some();
+        let project = self.requested_name().or_else(|| reader.name_of_directory().filter(|_| !is_declared()));
+        if let Some(list) =
+            self.variables.setting("COMPOSE_PROFILES").filter(|_| self.options.profile.is_empty())
+        {
+            reader.profiles = reader.profiles_from_env(project.as_deref(), &list);
+        }
+        reader.finish(project.as_deref(), self.options)
+    }
+
+    fn requested_name(&self) -> Option<String> {
+        self.options.project.clone().or_else(|| self.variables.setting("COMPOSE_PROJECT_NAME"))
+    }
+
+    fn reader(&self) -> ProjectReader<'_> {
+        let (origin, directory) = (self.variables.origin, self.directory.as_path());
+        let texts =
+            ReferencedFiles { origin, directory, read: RefCell::default(), failure: RefCell::default() };
+        ProjectReader {
+            files: &self.files,
+            texts,
+            variables: &self.variables,
+            profiles: self.options.profile.clone(),
+        }
+    }
+}
+
+/// The files of `--file`, else those of `COMPOSE_FILE`, else the default ones.
+fn compose_files(start: &Path, args: &Options, variables: &Variables<'_>) -> Result<Vec<PathBuf>, Error> {
+    if !args.files.is_empty() {
+        return Ok(args.files.clone());
+    }
+    let Some(list) = variables.setting("COMPOSE_FILE") else {
+        return find_default_files(variables.origin, start);
+    };
+    let separator = variables.setting("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".to_owned());
+    let base = start.strip_prefix(".").unwrap_or(start);
+    Ok(list.split(&separator).map(|it| base.join(it)).collect())
+}
+
+/// Finds the Compose file and its override file in `start` or an ancestor. A checkout's parents are not searched.
+fn find_default_files(origin: &Origin, start: &Path) -> Result<Vec<PathBuf>, Error> {
+    let absolute_start =
+        std::path::absolute(start).map_err(|error| Error::new(Kind::Failed, error.to_string()))?;
+    let mut prefix = start.strip_prefix(".").unwrap_or(start).to_owned();
+    for directory in absolute_start.ancestors() {
+        let existing = |name: &&&str| origin.has_file(&directory.join(**name));
+        if let Some(name) = NAMES.iter().find(existing) {
+            let override_file = OVERRIDES.iter().find(existing);
+            return Ok([name].into_iter().chain(override_file).map(|name| prefix.join(name)).collect());
+        }
+        if let Origin::Checkout(_) = origin {
+            return Err(Error::new(
+                Kind::NotFound,
+                format!("no {} found in /{}", NAMES[0], origin.display_path(start)),
+            ));
+        }
+        prefix.push("..");
+    }
+    Err(Error::new(Kind::NotFound, format!("no {} found in this directory or its parents", NAMES[0]))
+        .hint("Specify the Compose file with --file."))
+}
+
+/// The project directory, against which paths in Compose files are resolved.
+fn directory_of(paths: &[PathBuf]) -> PathBuf {
+    let first = paths.first().filter(|path| path.as_os_str() != "-").and_then(|path| path.parent());
+    first.filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned()
+}
+
+fn read_compose_file(origin: &Origin, path: &Path) -> Result<TextFile, Error> {
+    let name = if path.as_os_str() == "-" { "stdin".to_owned() } else { origin.display_path(path) };
+    let limit = compose::MAX_TEXT as u64;
+    let bytes = match path.as_os_str() == "-" {
+        true => read_limited(std::io::stdin().lock(), "standard input", limit)?,
+        false => read_file(origin, path, &name, limit)?,
+    };
+    Ok(TextFile { text: decode(&bytes, &name)?, name })
+}
+
+fn read_file(origin: &Origin, path: &Path, label: &str, limit: u64) -> Result<Vec<u8>, Error> {
+    let file = origin.open(path).map_err(|error| read_error(label, &error))?;
+    read_limited(file, label, limit)
+}
+
+fn read_limited(source: impl Read, label: &str, limit: u64) -> Result<Vec<u8>, Error> {
+    let mut bytes = Vec::new();
+    source.take(limit + 1).read_to_end(&mut bytes).map_err(|error| read_error(label, &error))?;
+    if bytes.len() as u64 > limit {
+        let text = format!("{label} exceeds {} KiB", limit >> 10);
+        return Err(Error::new(Kind::Content, text));
+    }
+    Ok(bytes)
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark. Comment lines may be in a legacy encoding.
+pub(crate) fn decode(bytes: &[u8], label: &str) -> Result<String, Error> {
+    let invalid =
+        |cause: String| Error::new(Kind::Content, format!("{label}:{cause}; save the file as UTF-8"));
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks();
+        let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
+        text.ok().filter(|_| rest.is_empty()).ok_or_else(|| invalid(" invalid UTF-16".to_owned()))
+    };
+    let is_invalid =
+        |line: &[u8]| str::from_utf8(line).is_err() && !line.trim_ascii_start().starts_with(b"#");
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => match bytes.split(|byte| *byte == b'\n').position(is_invalid) {
+            Some(index) => Err(invalid(format!("{}: invalid UTF-8", index + 1))),
+            None => Ok(String::from_utf8_lossy(bytes).into_owned()),
+        },
+    }
+}
+
+fn read_error(label: &str, error: &std::io::Error) -> Error {
+    let kind = match error.kind() {
+        std::io::ErrorKind::NotFound => Kind::NotFound,
+        _ => Kind::Failed,
+    };
+    Error::new(kind, format!("cannot read {label}: {error}"))
+}
+
+/// Variable values from the process environment, then from `.env` or the env files that replace it.
+struct Variables<'a> {
+    origin: &'a Origin,
+    stored: BTreeMap<String, String>,
+    from_files: BTreeMap<String, String>,
+    /// Names that were looked up. Only these are sent.
+    used: RefCell<BTreeSet<String>>,
+}
+
+impl Variables<'_> {
+    /// Adds the variables of the env files. Those already known keep their values.
+    fn load(&mut self, args: &Options, directory: &Path) -> Result<(), Error> {
+        let mut values = BTreeMap::new();
+        for path in env_files(self.origin, args, directory) {
+            let env = compose::Fallback(self.origin, &self.from_files);
+            dotenv::parse_into(&read_text(self.origin, &path)?, dotenv::Format::Standard, &env, &mut values)
+                .map_err(|error| {
+                    Error::new(Kind::Content, format!("{}: {error}", self.origin.display_path(&path)))
+                })?;
+        }
+        values.append(&mut self.from_files);
+        self.from_files = values;
+        Ok(())
+    }
+
+    fn peek(&self, name: &str) -> Option<String> {
+        self.origin.variable(name).or_else(|| self.from_files.get(name).cloned())
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        self.peek(name).filter(|value| !value.is_empty())
+    }
+}
+
+impl Lookup for Variables<'_> {
+    fn get(&self, name: &str) -> Option<String> {
+        self.used.borrow_mut().insert(name.to_owned());
+        self.stored.get(name).cloned().or_else(|| self.peek(name))
+    }
+}
+
+impl Lookup for Origin {
+    fn get(&self, name: &str) -> Option<String> {
+        self.variable(name)
+    }
+}
+
+/// The files of `--env-file`, else those of `COMPOSE_ENV_FILES`, else `.env` unless `COMPOSE_DISABLE_ENV_FILE` is true.
+fn env_files(origin: &Origin, args: &Options, directory: &Path) -> Vec<PathBuf> {
+    if !args.env_file.is_empty() {
+        return args.env_file.clone();
+    }
+    if let Some(list) = origin.variable("COMPOSE_ENV_FILES").filter(|list| !list.is_empty()) {
+        return list.split(',').filter(|path| !path.is_empty()).map(PathBuf::from).collect();
+    }
+    let disable = origin.variable("COMPOSE_DISABLE_ENV_FILE").unwrap_or_default().to_ascii_lowercase();
+    let path = directory.join(".env");
+    let is_read = !matches!(disable.as_str(), "1" | "t" | "true") && origin.has_file(&path);
+    is_read.then_some(path).into_iter().collect()
+}
+
+fn read_text(origin: &Origin, path: &Path) -> Result<String, Error> {
+    let name = origin.display_path(path);
+    decode(&read_file(origin, path, &name, compose::MAX_TEXT as u64)?, &name)
+}
+
+/// Text files referenced by the Compose files, read on demand.
+struct ReferencedFiles<'a> {
+    origin: &'a Origin,
+    directory: &'a Path,
+    /// Files read so far. Only these are sent.
+    read: RefCell<BTreeMap<String, String>>,
+    /// Why a file that exists could not be read.
+    failure: RefCell<Option<Error>>,
+}
+
+impl ReferencedFiles<'_> {
+    /// Resolves a path against the project directory, or against the home directory after `~/`.
+    fn path(&self, text: &str) -> PathBuf {
+        self.origin
+            .locate(self.directory, text)
+            .components()
+            .filter(|part| *part != Component::CurDir)
+            .collect()
+    }
+}
+
+impl Lookup for ReferencedFiles<'_> {
+    fn get(&self, name: &str) -> Option<String> {
+        let mut read = self.read.borrow_mut();
+        if !read.contains_key(name) {
+            let path = Some(self.path(name)).filter(|path| self.origin.has_file(path))?;
+            let text =
+                read_text(self.origin, &path).map_err(|error| self.failure.replace(Some(error))).ok()?;
+            read.insert(name.to_owned(), text);
+        }
+        read.get(name).cloned()
+    }
+}
+
+/// Collects the variables and files that the Compose files reference.
+struct ProjectReader<'a> {
+    files: &'a [TextFile],
+    texts: ReferencedFiles<'a>,
+    variables: &'a Variables<'a>,
+    profiles: Vec<String>,
+}
+
+impl ProjectReader<'_> {
+    fn finish(&self, project: Option<&str>, args: &Options) -> Result<Sources, Error> {
+        let mut deploy =
+            Deploy { files: self.files.to_vec(), profiles: self.profiles.clone(), ..Deploy::default() };
+        let references = self.with_input(project, compose::references);
+        if let Some(error) = self.texts.failure.take() {
+            return Err(error);
+        }
+        for reference in references? {
+            self.add(&reference, &mut deploy)?;
+        }
+        // Env files can reference variables too, so the full set is only known after this pass.
+        let parsed = self.with_input(project, compose::parse)?;
+        deploy.env_files = self.texts.read.take();
+        let secret_variables = parsed.secrets.into_iter().filter_map(|secret| match secret.source {
+            SecretSource::Variable(name) => Some(name),
+            SecretSource::File(_) | SecretSource::Stored(_) => None,
+        });
+        let mut names = self.variables.used.borrow().clone();
+        names.extend(secret_variables);
+        let builds = self.builds(&parsed.services, args);
+        for source in builds.values().flat_map(|it| it.secrets.values()) {
+            match source {
+                SecretSource::Variable(name) => drop(names.insert(name.clone())),
+                SecretSource::File(path) => {
+                    let bytes = read_file(self.texts.origin, &self.texts.path(path), path, MAX_CONTENT)?;
+                    deploy.secret_files.insert(path.clone(), STANDARD.encode(bytes));
+                }
+                SecretSource::Stored(_) => {}
+            }
+        }
+        deploy.variables =
+            names.into_iter().filter_map(|name| Some((name.clone(), self.variables.peek(&name)?))).collect();
+        let mounts = parsed.services.iter().flat_map(|service| &service.spec.container.mounts);
+        let binds = mounts
+            .filter_map(|mount| mount.bind_subpath())
+            .map(hosting_model::service::bind::relative_path)
+            .collect();
+        Ok(Sources {
+            project: parsed.name,
+            deploy,
+            directory: self.texts.directory.to_owned(),
+            binds,
+            builds,
+        })
+    }
+
+    /// The services to build. One that names an image is pulled if its source is not on this machine.
+    fn builds(&self, services: &[compose::Service], args: &Options) -> BTreeMap<String, compose::Build> {
+        let has_source = |it: &compose::Build| {
+            let origin = self.texts.origin;
+            crate::build_context::dockerfile(origin, self.texts.directory, it)
+                .is_none_or(|path| origin.exists(&path))
+        };
+        let should_build = |it: &compose::Build| {
+            it.should_build(args.build, args.no_build) && (!it.has_image || args.build || has_source(it))
+        };
+        services
+            .iter()
+            .filter_map(|it| Some((it.name.clone(), it.build.clone().filter(should_build)?)))
+            .collect()
+    }
+
+    /// Filters `COMPOSE_PROFILES`, which is shared by many projects. Profiles that this project lacks are dropped with
+    /// a warning.
+    fn profiles_from_env(&self, project: Option<&str>, list: &str) -> Vec<String> {
+        let declared = self.with_input(project, compose::profiles);
+        let names = list.split(',').map(str::trim).filter(|name| !name.is_empty());
+        let (known, unknown): (Vec<&str>, Vec<&str>) =
+            names.partition(|name| *name == "*" || declared.contains(*name));
+        for name in unknown {
+            self.texts.origin.warn(&format!("COMPOSE_PROFILES: no service has the profile {name}"));
+        }
+        known.into_iter().map(str::to_owned).collect()
+    }
+
+    fn name_of_directory(&self) -> Option<String> {
+        let directory = std::fs::canonicalize(self.texts.directory).ok()?;
+        compose::project_name(directory.file_name()?.to_str()?)
+    }
+
+    fn with_input<T>(&self, project: Option<&str>, callback: impl FnOnce(&Input<'_>) -> T) -> T {
+        let files: Vec<SourceFile<'_>> =
+            self.files.iter().map(|file| SourceFile { name: &file.name, text: &file.text }).collect();
+        callback(&Input {
+            files: &files,
+            env: self.variables,
+            profiles: &self.profiles,
+            project,
+            env_files: &self.texts,
+        })
+    }
+
+    fn add(&self, reference: &compose::Reference, deploy: &mut Deploy) -> Result<(), Error> {
+        let path = self.texts.path(&reference.path);
+        let limit = match reference.kind {
+            ReferenceKind::EnvFile => compose::MAX_TEXT as u64,
+            ReferenceKind::Secret | ReferenceKind::Config => MAX_CONTENT,
+        };
+        let label = self.texts.origin.display_path(&path);
+        if !reference.required && !self.texts.origin.exists(&path) {
+            return Ok(());
+        }
+        let bytes = read_file(self.texts.origin, &path, &label, limit)
+            .map_err(|error| error.at(&reference.location))?;
+        let key = reference.path.clone();
+        match reference.kind {
+            ReferenceKind::EnvFile => drop(self.texts.read.borrow_mut().insert(key, decode(&bytes, &label)?)),
+            ReferenceKind::Secret => drop(deploy.secret_files.insert(key, STANDARD.encode(bytes))),
+            ReferenceKind::Config => drop(deploy.config_files.insert(key, STANDARD.encode(bytes))),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,57 @@
+//! `x-muster.domains`: a name, a map of options, or a list of either.
+
+use host_proto::desired::Domain;
+use hosting_model::service::domain::MAX_DOMAINS;
+use hosting_model::service::{ServiceSpec, domain};
+
+use super::problem::Problems;
+use super::walk::Cursor;
+
+const KEYS: [&str; 7] = ["name", "port", "https", "protocol", "strip_path", "timeout", "max_body_size"];
+
+/// The domains of a service whose other keys have been read.
+pub(super) fn read(service: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Vec<Domain> {
+    let at = service.get("x-muster").and_then(|it| it.get("domains"));
+    let Some(at) = at.filter(|it| !it.is_null()) else { return Vec::new() };
+    let items = if at.is_map() { vec![at.clone()] } else { at.one_or_many(problems) };
+    if items.len() > MAX_DOMAINS {
+        problems.error(&at, format!("a service can have at most {MAX_DOMAINS} domains"));
+    }
+    let mut domains: Vec<Domain> = Vec::new();
+    for item in items.iter().take(MAX_DOMAINS) {
+        match entry(item, spec, problems) {
+            Some(new) if domains.iter().any(|it| it.key() == new.key()) => {
+                problems.error(item, format!("domain {new} is listed twice"))
+            }
+            new => domains.extend(new),
+        }
+    }
+    domains.sort_by(|a, b| a.key().cmp(&b.key()));
+    domains
+}
+
+fn entry(at: &Cursor, spec: &ServiceSpec, problems: &mut Problems<'_>) -> Option<Domain> {
+    let (name, options) = match at.is_map() {
+        true => (at.require("name", problems)?, at.entries(problems)),
+        false => (at.clone(), Vec::new()),
+    };
+    let mut domain =
+        domain::parse(&name.text(problems)?).map_err(|reason| problems.error(&name, reason)).ok()?;
+    let mut port = None;
+    for (key, value) in options.iter().filter(|(key, value)| key != "name" && !value.is_null()) {
+        match key.as_str() {
+            "port" => port = Some(value.port(problems)?),
+            "https" => domain.https = value.boolean(problems)?,
+            "protocol" => {
+                domain.h2c = domain::is_h2c(&value.text(problems)?)
+                    .map_err(|reason| problems.error(value, reason))
+                    .ok()?
+            }
+            "strip_path" => domain.strip_path = value.boolean(problems)?,
+            "timeout" => domain.timeout_ms = value.duration_ms(problems)?,
+            "max_body_size" => domain.max_body_bytes = value.bytes(problems)?,
+            _ => super::service::unsupported(value, key, &[], &KEYS, problems),
+        }
+    }
+    domain::bind(domain, port, spec).map_err(|reason| problems.error(at, reason)).ok()
+}

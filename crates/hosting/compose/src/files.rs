@@ -1,0 +1,166 @@
+//! Top-level `secrets`, `configs` and `volumes`.
+
+use host_proto::desired::VolumeOrigin;
+use hosting_model::service::{VolumeSpec, bind};
+
+use super::problem::Problems;
+use super::service::{Context, check_name, unsupported};
+use super::walk::{Cursor, quoted};
+use super::{Config, ConfigSource, Secret, SecretSource, keys};
+
+/// Parses a top-level secret.
+pub(super) fn secret(name: &str, at: &Cursor, problems: &mut Problems<'_>) -> Option<Secret> {
+    check_name(name, at, problems);
+    let sources = sources(at, &["file", "environment", "external"], problems);
+    let source = match one_source(at, sources, problems)? {
+        Source::File(path) => SecretSource::File(path),
+        Source::Variable(variable, _) => SecretSource::Variable(variable),
+        Source::Stored(stored) => SecretSource::Stored(stored.unwrap_or_else(|| name.to_owned())),
+        Source::Content(_) => return None,
+    };
+    Some(Secret { name: name.to_owned(), source })
+}
+
+/// Parses a top-level config.
+pub(super) fn config(
+    name: &str,
+    at: &Cursor,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> Option<Config> {
+    check_name(name, at, problems);
+    let sources = sources(at, &["file", "environment", "content"], problems);
+    let source = match one_source(at, sources, problems)? {
+        Source::File(path) => ConfigSource::File(path),
+        Source::Content(content) => ConfigSource::Content(content),
+        Source::Variable(variable, at) => match context.variable(&variable, &at, problems) {
+            Some(value) => ConfigSource::Content(value),
+            None => {
+                problems.error(&at, format!("the variable {} is not set", quoted(&variable)));
+                return None;
+            }
+        },
+        Source::Stored(_) => return None,
+    };
+    Some(Config { name: name.to_owned(), source })
+}
+
+/// Whether a network or volume is external, and its name outside the project if it has one.
+pub(super) fn external_name(key: &str, at: &Cursor, problems: &mut Problems<'_>) -> (bool, Option<String>) {
+    let external =
+        at.get("external").filter(|at| !at.is_null() && (at.is_map() || at.boolean(problems) == Some(true)));
+    let named = at.get("name").or_else(|| external.as_ref()?.get("name")).filter(|at| !at.is_off());
+    let name = named.and_then(|at| at.text(problems).inspect(|name| check_name(name, &at, problems)));
+    (external.is_some(), name.or_else(|| external.map(|_| key.to_owned())))
+}
+
+/// Parses a top-level volume.
+pub(super) fn volume(
+    name: &str,
+    at: &Cursor,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> VolumeSpec {
+    check_name(name, at, problems);
+    if bind::is_bind_volume(name) {
+        problems.error(at, "this name is reserved for relative bind mounts; rename the volume");
+    }
+    let (external, engine_name) = external_name(name, at, problems);
+    let origin = if external { VolumeOrigin::External } else { VolumeOrigin::Named };
+    let mut spec = VolumeSpec {
+        name: name.to_owned(),
+        engine_name: engine_name.map(|name| (origin, name)),
+        ..VolumeSpec::default()
+    };
+    for (key, value) in at.entries(problems) {
+        match key.as_str() {
+            _ if value.is_null() => {}
+            "name" | "external" => {}
+            "driver" => {
+                spec.driver = value.text(problems).filter(|driver| !matches!(driver.as_str(), "" | "local"))
+            }
+            "driver_opts" => {
+                for (option, value) in value.entries(problems) {
+                    spec.options.extend(value.text(problems).map(|text| (option, text)));
+                }
+            }
+            _ => unsupported(
+                &value,
+                &key,
+                keys::VOLUME,
+                &["driver", "driver_opts", "external", "name"],
+                problems,
+            ),
+        }
+    }
+    let device = at.get("driver_opts").and_then(|options| options.get("device"));
+    if let (Some(path), Some(at)) = (bound_path(&spec), device) {
+        let path = super::mounts::bind_source(path, &at, context, problems);
+        spec.options.extend(path.map(|path| ("device".to_owned(), path)));
+    }
+    spec
+}
+
+/// The path behind a local volume with `o: bind`.
+pub(super) fn bound_path(volume: &VolumeSpec) -> Option<&str> {
+    let is_bind = volume.driver.is_none() && volume.options.get("o")?.split(',').any(|word| word == "bind");
+    volume.options.get("device").map(String::as_str).filter(|_| is_bind)
+}
+
+/// The source of a secret's or config's content.
+enum Source {
+    File(String),
+    Variable(String, Cursor),
+    Stored(Option<String>),
+    Content(String),
+}
+
+fn sources(at: &Cursor, allowed: &[&str], problems: &mut Problems<'_>) -> Vec<Source> {
+    let mut sources = Vec::new();
+    let mut stored_name = None;
+    for (key, value) in at.entries(problems) {
+        match key.as_str() {
+            _ if value.is_null() => {}
+            "name" => stored_name = value.text(problems),
+            "external" if value.is_off() => {}
+            "external" if !allowed.contains(&"external") => {
+                problems.error(&value, "external configs are not supported; give file: or content:");
+            }
+            "external" => {
+                stored_name = stored_name.or_else(|| value.get("name")?.text(problems));
+                sources.push(Source::Stored(None));
+            }
+            "file" => sources.extend(value.file_path(problems).map(Source::File)),
+            "environment" => {
+                sources.extend(value.text(problems).map(|name| Source::Variable(name, value.clone())));
+            }
+            "content" if allowed.contains(&"content") => {
+                sources.extend(value.text(problems).map(Source::Content));
+            }
+            _ => unsupported(&value, &key, keys::FILE, allowed, problems),
+        }
+    }
+    for source in &mut sources {
+        if let Source::Stored(name) = source {
+            name.clone_from(&stored_name);
+        }
+    }
+    sources
+}
+
+fn one_source(at: &Cursor, mut sources: Vec<Source>, problems: &mut Problems<'_>) -> Option<Source> {
+    match sources.len() {
+        1 => sources.pop(),
+        0 => {
+            let is_refused = ["external", "content", "driver"].iter().any(|key| at.get(key).is_some());
+            if !is_refused {
+                problems.error(at, "missing source; set file or environment");
+            }
+            None
+        }
+        _ => {
+            problems.error(at, "has more than one source; keep one");
+            None
+        }
+    }
+}

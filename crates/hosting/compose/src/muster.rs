@@ -1,0 +1,134 @@
+//! The `x-muster:` extension: singletons, placement, update order and deadline, and health checks run by the host
+//! agent.
+
+use hosting_model::service::image_update::{Action, ImageUpdates};
+use hosting_model::service::{Order, Placement, Spread};
+use model::{Selector, label, name};
+
+use super::health;
+use super::problem::Problems;
+use super::service::{Draft, unsupported};
+use super::walk::{Cursor, quoted};
+
+const SERVICE_KEYS: [&str; 13] = [
+    "singleton",
+    "share_volumes",
+    "wait_for_server",
+    "placement",
+    "update_order",
+    "deadline",
+    "health",
+    "allow_host_paths",
+    "domains",
+    "jobs",
+    "canary",
+    "image_updates",
+    "telemetry",
+];
+
+/// Whether host paths are allowed. Must be read before mounts.
+pub(super) fn allows_host_paths(at: Option<&Cursor>, problems: &mut Problems<'_>) -> bool {
+    let value = at.and_then(|at| at.get("allow_host_paths"));
+    value.filter(|value| !value.is_null()).and_then(|value| value.boolean(problems)).unwrap_or(false)
+}
+
+/// Validates the top-level `x-muster:`.
+pub(super) fn check_top_level(at: &Cursor, problems: &mut Problems<'_>) {
+    const KEYS: [&str; 3] = ["allow_host_paths", "build", "telemetry"];
+    for (key, value) in at.entries(problems).into_iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
+        unsupported(&value, &key, &[], &KEYS, problems);
+    }
+}
+
+/// `x-muster.telemetry` of the project or of a service, if it is set.
+pub(super) fn telemetry(owner: &Cursor, problems: &mut Problems<'_>) -> Option<bool> {
+    owner.get("x-muster")?.get("telemetry").filter(|it| !it.is_null())?.boolean(problems)
+}
+
+/// `x-muster:` of a service.
+pub(super) fn service(at: &Cursor, draft: &mut Draft, problems: &mut Problems<'_>) {
+    for (key, value) in at.entries(problems) {
+        match key.as_str() {
+            _ if value.is_null() => {}
+            "singleton" => draft.is_singleton = value.boolean(problems).unwrap_or(false),
+            "wait_for_server" => draft.container.wait_for_server = value.boolean(problems).unwrap_or(false),
+            "share_volumes" => draft.placement.share_volumes = value.boolean(problems).unwrap_or(false),
+            "placement" => placement(&value, &mut draft.placement, problems),
+            "update_order" => match value.text(problems).as_deref() {
+                Some("start_first" | "start-first") => draft.order = Some(Order::StartFirst),
+                Some("stop_first" | "stop-first") => draft.order = Some(Order::StopFirst),
+                Some(other) => {
+                    problems.error(
+                        &value,
+                        format!("invalid order {}; use start_first or stop_first", quoted(other)),
+                    );
+                }
+                None => {}
+            },
+            "deadline" => match value.duration_ms(problems) {
+                Some(0) => problems.error(&value, "must be longer than 0s"),
+                deadline => draft.deadline_ms = deadline,
+            },
+            "health" => {
+                draft.agent_health = health::from_agent(&value, problems).map(|health| (health, value))
+            }
+            "allow_host_paths" | "domains" | "jobs" | "canary" | "image_updates" | "telemetry" => {}
+            _ => unsupported(&value, &key, &[], &SERVICE_KEYS, problems),
+        }
+    }
+}
+
+/// `x-muster.image_updates` of a service: an action, or a map with `action` and `interval`.
+pub(super) fn image_updates(service: &Cursor, problems: &mut Problems<'_>) -> Option<ImageUpdates> {
+    let mut at = service.get("x-muster")?.get("image_updates").filter(|it| !it.is_off())?;
+    let mut updates = ImageUpdates::default();
+    if at.is_map() {
+        at.check_keys(&["action", "interval"], problems);
+        updates.interval_ms = at.get("interval").and_then(|it| it.duration_ms(problems));
+        if updates.interval_ms.is_some_and(|it| !(10_000..=30 * 86_400_000).contains(&it)) {
+            problems.error(&at, "the interval must be between 10s and 720h");
+        }
+        at = at.require("action", problems)?;
+    }
+    updates.action = super::jobs::choice(Some(at), &Action::ALL.map(|it| (it.as_str(), it)), problems)?;
+    Some(updates)
+}
+
+fn placement(at: &Cursor, placement: &mut Placement, problems: &mut Problems<'_>) {
+    for (key, value) in at.entries(problems) {
+        match key.as_str() {
+            _ if value.is_null() => {}
+            "keep_replacement" => placement.keep_replacement = value.boolean(problems).unwrap_or(false),
+            "host" => {
+                let Some(text) = value.text(problems) else { continue };
+                match name::label(&text, 255) {
+                    Ok(host) => placement.host = Some(host.to_owned()),
+                    Err(error) => problems.error(&value, error.to_string()),
+                }
+            }
+            "selector" => {
+                let Some(text) = value.text(problems) else { continue };
+                match Selector::parse(&text) {
+                    // Store the canonical form, so that whitespace changes do not change the spec.
+                    Ok(selector) => placement.selector = Some(selector.to_string()),
+                    Err(error) => {
+                        problems.error(&value, format!("{} is not a valid selector: {error}", quoted(&text)))
+                    }
+                }
+            }
+            "spread" => match value.text(problems) {
+                Some(text) if text == "host" => placement.spread = Some(Spread::Hosts),
+                Some(text)
+                    if label::LabelChange::replacing([(text.clone(), String::new())].into()).is_ok() =>
+                {
+                    placement.spread = Some(Spread::Label(text));
+                }
+                Some(text) => problems.error(&value, format!("{} is not a valid label key", quoted(&text))),
+                None => {}
+            },
+            _ => {
+                unsupported(&value, &key, &[], &["host", "selector", "spread", "keep_replacement"], problems)
+            }
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Parses a project: its top-level sections, its name and its enabled services.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use hosting_model::service::{TelemetryRole, is_name};
+
+use super::environment::EnvFiles;
+use super::problem::Problems;
+use super::service::{Context, ParsedService, check_name, service, unsupported};
+use super::walk::{Cursor, quoted};
+use super::{Build, Input, MAX_SERVICES, Project, build, check, files, keys, networks, read};
+
+/// The top-level sections of a file.
+#[derive(Default)]
+struct Sections {
+    name: Option<Cursor>,
+    services: Option<Cursor>,
+    networks: Option<Cursor>,
+    volumes: Option<Cursor>,
+    secrets: Option<Cursor>,
+    configs: Option<Cursor>,
+}
+
+/// Parses a project. Problems may have been reported even if it returns `Some`.
+pub(super) fn project(
+    input: &Input<'_>,
+    env_files: &EnvFiles<'_>,
+    problems: &mut Problems<'_>,
+) -> Option<Project> {
+    let root = read::tree(input, problems)?;
+    let extension = root.get("x-muster");
+    let allow_host_paths = crate::muster::allows_host_paths(extension.as_ref(), problems);
+    let env_bytes = Cell::new(0);
+    let predefined = read::predefined(input);
+    let env = super::Fallback(&predefined, input.env);
+    let context = Context { env: &env, env_files, allow_host_paths, env_bytes: &env_bytes };
+    let sections = sections(&root, problems);
+    let name = project_name(input, sections.name.as_ref(), problems);
+    let mut services = services(input, sections.services.as_ref(), &context, problems);
+    let entries_of = |at: Option<&Cursor>, problems: &mut Problems<'_>| {
+        at.map(|at| at.entries(problems)).unwrap_or_default()
+    };
+    let mut known = check::Declarations::default();
+    for (name, at) in entries_of(sections.networks.as_ref(), problems) {
+        known.networks.insert(name.clone(), networks::network(&name, &at, problems));
+    }
+    for (name, at) in entries_of(sections.volumes.as_ref(), problems) {
+        known.volumes.insert(name.clone(), files::volume(&name, &at, &context, problems));
+    }
+    for (name, at) in entries_of(sections.secrets.as_ref(), problems) {
+        known.secrets.insert(name.clone(), files::secret(&name, &at, problems));
+    }
+    for (name, at) in entries_of(sections.configs.as_ref(), problems) {
+        known.configs.insert(name.clone(), files::config(&name, &at, &context, problems));
+    }
+    super::link::services(name.as_deref().unwrap_or_default(), &mut services, &mut known, problems);
+    let mut project = check::project(name?, services, known, problems)?;
+    project.builder = build::builder(extension.and_then(|it| it.get("build")), problems);
+    let telemetry = crate::muster::telemetry(&root, problems).unwrap_or(false);
+    for service in &mut project.services {
+        let at = sections.services.as_ref()?.get(&service.name)?;
+        service.spec.container.telemetry =
+            crate::muster::telemetry(&at, problems).unwrap_or(telemetry).then_some(TelemetryRole::Source);
+        service.build = build::read(&at, sections.secrets.as_ref(), &context, problems);
+        let default_name = format!("{}-{}", project.name, service.name).to_ascii_lowercase().parse();
+        if let (Some(Build { has_image: false, .. }), Ok(image)) = (&service.build, default_name) {
+            service.spec.container.image = image;
+        }
+    }
+    Some(project)
+}
+
+fn sections(root: &Cursor, problems: &mut Problems<'_>) -> Sections {
+    const KNOWN: [&str; 7] = ["name", "services", "networks", "volumes", "secrets", "configs", "x-muster"];
+    let mut sections = Sections::default();
+    for (key, at) in root.entries(problems) {
+        match key.as_str() {
+            "name" => sections.name = Some(at),
+            "services" => sections.services = Some(at),
+            "networks" => sections.networks = Some(at),
+            "volumes" => sections.volumes = Some(at),
+            "secrets" => sections.secrets = Some(at),
+            "configs" => sections.configs = Some(at),
+            "x-muster" => crate::muster::check_top_level(&at, problems),
+            _ => unsupported(&at, &key, keys::TOP, &KNOWN, problems),
+        }
+    }
+    sections
+}
+
+fn project_name(input: &Input<'_>, at: Option<&Cursor>, problems: &mut Problems<'_>) -> Option<String> {
+    if let Some(name) = input.project {
+        if !is_name(name) {
+            problems.project_error(invalid_name_message(name));
+        }
+        return Some(name.to_owned());
+    }
+    let Some(at) = at.filter(|at| !at.is_null()) else {
+        problems.project_error("the project has no name; write name: at the top of the file");
+        return None;
+    };
+    let raw_name = at.text(problems)?;
+    let name = super::declared_name(input).filter(|name| is_name(name));
+    if name.is_none() {
+        problems.error(at, invalid_name_message(&raw_name));
+    }
+    name
+}
+
+/// Parses the services. Those disabled by their profiles are `None`.
+fn services(
+    input: &Input<'_>,
+    at: Option<&Cursor>,
+    context: &Context<'_>,
+    problems: &mut Problems<'_>,
+) -> BTreeMap<String, Option<ParsedService>> {
+    let entries = at.map(|at| at.entries(problems)).unwrap_or_default();
+    if entries.is_empty() && !problems.has_errors() {
+        problems.project_error("the files have no services");
+    }
+    let mut services = BTreeMap::new();
+    if entries.len() > MAX_SERVICES {
+        problems
+            .project_error(format!("a project has at most {MAX_SERVICES} services, not {}", entries.len()));
+        return services;
+    }
+    let mut profiles = BTreeSet::new();
+    for (name, at) in entries {
+        check_name(&name, &at, problems);
+        let own = own_profiles(&at, problems);
+        let read = is_enabled(&own, input.profiles).then(|| service(&name, &at, context, problems));
+        services.insert(name, read.flatten());
+        profiles.extend(own);
+    }
+    unknown_profiles(input.profiles, &profiles, problems);
+    let is_off = !services.is_empty() && services.values().all(Option::is_none);
+    if let Some(at) = at.filter(|_| is_off && !problems.has_errors()) {
+        let names: Vec<_> = profiles.iter().map(|name| quoted(name)).collect();
+        let text = format!("every service has a profile; enable one with --profile: {}", names.join(", "));
+        problems.error(at, text);
+    }
+    services
+}
+
+/// Returns the profiles that the services declare, ignoring errors.
+pub(super) fn profiles(input: &Input<'_>) -> BTreeSet<String> {
+    let mut problems = Problems::new(input.files);
+    let services = read::tree(input, &mut problems).and_then(|root| root.get("services"));
+    let entries = services.map(|at| at.entries(&mut problems)).unwrap_or_default();
+    entries.iter().flat_map(|(_, at)| own_profiles(at, &mut problems)).collect()
+}
+
+fn own_profiles(at: &Cursor, problems: &mut Problems<'_>) -> Vec<String> {
+    let own = at.get("profiles").map(|at| at.one_or_many(problems)).unwrap_or_default();
+    own.iter().filter_map(|item| item.text(problems)).collect()
+}
+
+fn is_enabled(own: &[String], active: &[String]) -> bool {
+    // In Compose, selecting no profile selects the empty profile.
+    own.is_empty()
+        || (active.is_empty() && own.iter().any(String::is_empty))
+        || own.iter().any(|profile| active.iter().any(|enabled| enabled == profile || enabled == "*"))
+}
+
+/// Rejects profiles that no service declares, which would otherwise silently enable nothing.
+fn unknown_profiles(active: &[String], known: &BTreeSet<String>, problems: &mut Problems<'_>) {
+    for profile in active.iter().filter(|it| *it != "*" && !known.contains(*it)) {
+        let available = match known.is_empty() {
+            true => "no profiles are defined".to_owned(),
+            false => {
+                let names: Vec<_> = known.iter().map(|name| quoted(name)).collect();
+                format!("available: {}", names.join(", "))
+            }
+        };
+        problems.project_error(format!("no service has the profile {}; {available}", quoted(profile)));
+    }
+}
+
+fn invalid_name_message(name: &str) -> String {
+    let rule = "lowercase letters, digits, - and _, starting with a letter or digit";
+    format!("invalid project name {}; use up to {} {rule}", quoted(name), hosting_model::service::MAX_NAME)
+}

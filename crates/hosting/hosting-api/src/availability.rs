@@ -1,0 +1,137 @@
+//! Failover, drain, placement and usage history.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::states;
+
+/// The failover timers, and the hosts that they are running for.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+pub struct Failover {
+    /// Silence after which a host leaves routes and DNS.
+    pub offline_after_seconds: u64,
+    /// Time offline after which its stateless replicas start elsewhere.
+    pub failover_after_seconds: u64,
+    /// Set while mass silence holds rescheduling: when the hold expires, RFC 3339.
+    #[schema(required)]
+    pub held_until: Option<String>,
+    /// The unresponsive hosts.
+    pub hosts: Vec<HostOutage>,
+}
+
+/// An unresponsive host.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+pub struct HostOutage {
+    /// Its ID.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// `silent`, `held`, `offline` or `failed_over`.
+    #[schema(value_type = states::OutageStage)]
+    pub state: String,
+    /// When its stateless replicas start elsewhere, RFC 3339.
+    #[schema(required)]
+    pub failover_at: Option<String>,
+}
+
+/// Declares an offline host dead.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct FenceRequest {
+    /// Only move the replicas of this project.
+    pub project: Option<String>,
+    /// Also move services that have data, onto new, empty volumes.
+    pub empty_volumes: bool,
+}
+
+/// Starts a drain.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DrainRequest {
+    /// Also stop the replicas that are still on the host, dependents first.
+    pub stop: bool,
+}
+
+/// The plan and progress of a host's drain.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+pub struct Drain {
+    /// The host's name.
+    pub host: String,
+    /// `normal`, `cordoned`, `draining` or `maintenance`.
+    #[schema(value_type = states::HostMode)]
+    pub mode: String,
+    /// Whether everything that is to move or stop has done so.
+    pub drained: bool,
+    /// The replicas still on the host; those that cannot move come first.
+    pub items: Vec<DrainItem>,
+}
+
+/// A replica on a host.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+pub struct DrainItem {
+    /// Its project.
+    pub project: String,
+    /// Its service.
+    pub service: String,
+    /// Its number.
+    pub number: u32,
+    /// `move`, `restart` (it stops before it starts elsewhere) or `stay`.
+    #[schema(value_type = states::DrainAction)]
+    pub action: String,
+    /// Why it stays or restarts, or what its move waits for.
+    #[schema(required)]
+    pub reason: Option<String>,
+    /// Whether its container runs.
+    pub running: bool,
+}
+
+/// Explains the placement of a service's replicas.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+pub struct ServicePlacement {
+    /// Its replicas.
+    pub replicas: Vec<ReplicaPlacement>,
+    /// Why a host cannot take another replica, by host name.
+    pub refusals: BTreeMap<String, String>,
+}
+
+/// A replica's host and the reason for its placement.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+pub struct ReplicaPlacement {
+    /// Its ID.
+    pub id: String,
+    /// Its number.
+    pub number: u32,
+    /// Its host's name.
+    pub host: String,
+    /// The placement rule that applies to it.
+    pub reason: String,
+    /// Why it does not fail over; absent if it does.
+    #[schema(required)]
+    pub pinned_by: Option<String>,
+}
+
+/// Resource usage over the last six hours.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+pub struct Usage {
+    /// The time between points.
+    pub interval_seconds: u64,
+    /// Oldest first.
+    pub points: Vec<UsagePoint>,
+}
+
+/// One sample of resource usage.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
+pub struct UsagePoint {
+    /// Unix time in seconds.
+    pub at: i64,
+    /// CPU cores in use.
+    pub cpu: f32,
+    /// Memory in use.
+    pub memory_bytes: u64,
+    /// Ingress requests per second.
+    pub requests: f32,
+    /// Ingress responses with status 5xx per second.
+    pub errors: f32,
+}

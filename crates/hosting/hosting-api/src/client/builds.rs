@@ -1,0 +1,16 @@
+//! Client methods for builds.
+
+use api_base::ClientError;
+use api_base::client::path_part;
+use reqwest::Method;
+
+use super::Client;
+use crate::services::Deploy;
+use crate::tasks::TaskList;
+
+impl Client {
+    /// `POST /projects/{project}/builds`.
+    pub async fn start_builds(&self, project: &str, request: &Deploy) -> Result<TaskList, ClientError> {
+        self.send(Method::POST, &format!("/projects/{}/builds", path_part(project)), Some(request)).await
+    }
+}

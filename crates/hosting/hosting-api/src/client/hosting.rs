@@ -1,0 +1,415 @@
+//! Client methods for hosts, projects, services and deployments.
+
+mod git;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use api_base::blobs::BlobList;
+use api_base::client::{path_part, with_query};
+use api_base::secrets::SetSecret;
+use api_base::{Answer, ClientError};
+use reqwest::Method;
+use serde::Deserialize;
+
+use super::Client;
+use crate::adoption::{Adoption, ComposeProjectList};
+use crate::hosts::{ChangeHost, CreatedJoinToken, Host, HostList, HostLog, JoinTokenList, NewJoinToken};
+use crate::services::image_updates::{ImageUpdateList, UpdateImages};
+use crate::services::source::{ChangeVariables, ProjectSource, ProjectVariableList};
+use crate::services::telemetry::{AppTelemetry, SetAppTelemetry};
+use crate::services::{
+    Deploy, Deployment, DeploymentList, LogLine, Logs, Plan, Project, ProjectList, RegistryList, ReleaseList,
+    Rollback, Scale, SecretList, Service, ServiceList, SetRegistry,
+};
+
+/// Idle timeout for log streams: more than three of the server's 15-second keep-alive intervals.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
+/// Maximum line length in bytes. The server never sends a longer line, so one ends the stream.
+const MAX_LINE: usize = 4 << 20;
+
+/// Filters for a service's logs.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LogQuery {
+    /// Only lines from the replica with this number.
+    pub replica: Option<u32>,
+    /// Number of most recent lines, 1 to 500.
+    pub limit: Option<u32>,
+    /// Earliest timestamp, RFC 3339.
+    pub since: Option<String>,
+    /// Only lines that contain this text.
+    pub contains: Option<String>,
+}
+
+/// An item in a log stream.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(untagged)]
+pub enum LogEvent {
+    /// A log line from a replica.
+    Line(LogLine),
+    /// A status message about the stream itself.
+    Note {
+        /// The message text.
+        note: String,
+    },
+}
+
+/// A live stream of log lines.
+#[derive(Debug)]
+pub struct LogStream {
+    response: reqwest::Response,
+    buffer: Vec<u8>,
+    ready: VecDeque<LogEvent>,
+}
+
+impl LogStream {
+    /// Waits for the next event. Returns `None` if the stream ends or times out.
+    pub async fn next(&mut self) -> Option<LogEvent> {
+        loop {
+            if let Some(event) = self.ready.pop_front() {
+                return Some(event);
+            }
+            let chunk = tokio::time::timeout(IDLE_TIMEOUT, self.response.chunk()).await.ok()?.ok()??;
+            self.push_chunk(&chunk);
+            if self.buffer.len() > MAX_LINE {
+                return None;
+            }
+        }
+    }
+
+    /// Parses the complete lines received so far. Empty lines are keep-alives.
+    fn push_chunk(&mut self, chunk: &[u8]) {
+        self.buffer.extend_from_slice(chunk);
+        let Some(end) = self.buffer.iter().rposition(|byte| *byte == b'\n') else { return };
+        let rest = self.buffer.split_off(end + 1);
+        let complete = std::mem::replace(&mut self.buffer, rest);
+        let lines = complete.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+        self.ready.extend(lines.filter_map(|line| serde_json::from_slice(line).ok()));
+    }
+}
+
+fn host_path(host: &str) -> String {
+    format!("/hosts/{}", path_part(host))
+}
+
+fn project_path(project: &str) -> String {
+    format!("/projects/{}", path_part(project))
+}
+
+fn service_path(project: &str, service: &str) -> String {
+    format!("/services/{}/{}", path_part(project), path_part(service))
+}
+
+fn secret_path(project: &str, name: &str) -> String {
+    format!("{}/secrets/{}", project_path(project), path_part(name))
+}
+
+/// Result of a call that starts a deployment; `None` if there is nothing to do.
+type DeploymentResult = Result<Option<Deployment>, ClientError>;
+
+impl Client {
+    /// `GET /hosts`.
+    pub async fn hosts(&self) -> Result<HostList, ClientError> {
+        self.get("/hosts").await
+    }
+
+    /// `GET /hosts/{host}`.
+    pub async fn host(&self, host: &str) -> Result<Answer<Host>, ClientError> {
+        self.exchange((Method::GET, &host_path(host)), None, None::<&()>).await
+    }
+
+    /// `PATCH /hosts/{host}`.
+    pub async fn change_host(
+        &self,
+        host: &str,
+        if_match: Option<&str>,
+        change: &ChangeHost,
+    ) -> Result<Host, ClientError> {
+        let call = (Method::PATCH, &*host_path(host));
+        self.exchange(call, if_match, Some(change)).await.map(|answer| answer.value)
+    }
+
+    /// `DELETE /hosts/{host}`. With `force`, removes the host even if workloads are assigned to it.
+    pub async fn remove_host(&self, host: &str, force: bool) -> Result<(), ClientError> {
+        let force = force.then(|| "true".to_owned());
+        self.delete(&with_query(&host_path(host), &[("force", force)])).await
+    }
+
+    /// `GET /hosts/{host}/log`.
+    pub async fn host_log(&self, host: &str, limit: Option<u32>) -> Result<HostLog, ClientError> {
+        let limit = limit.map(|limit| limit.to_string());
+        self.get(&with_query(&(host_path(host) + "/log"), &[("limit", limit)])).await
+    }
+
+    /// `GET /join-tokens`.
+    pub async fn join_tokens(&self) -> Result<JoinTokenList, ClientError> {
+        self.get("/join-tokens").await
+    }
+
+    /// `POST /join-tokens`.
+    pub async fn create_join_token(&self, new: &NewJoinToken) -> Result<CreatedJoinToken, ClientError> {
+        self.send(Method::POST, "/join-tokens", Some(new)).await
+    }
+
+    /// `DELETE /join-tokens/{id}`.
+    pub async fn revoke_join_token(&self, id: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/join-tokens/{}", path_part(id))).await
+    }
+
+    /// `GET /projects`.
+    pub async fn projects(&self) -> Result<ProjectList, ClientError> {
+        self.get("/projects").await
+    }
+
+    /// `GET /projects/{project}`.
+    pub async fn project(&self, project: &str) -> Result<Project, ClientError> {
+        self.get(&project_path(project)).await
+    }
+
+    /// `POST /projects/{project}/plan`.
+    pub async fn plan(&self, project: &str, deploy: &Deploy) -> Result<Plan, ClientError> {
+        self.send(Method::POST, &(project_path(project) + "/plan"), Some(deploy)).await
+    }
+
+    /// `POST /projects/{project}/deployments`. Returns `None` if the project is already up to date.
+    pub async fn deploy(&self, project: &str, deploy: &Deploy) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
+    }
+
+    /// [`Client::plan_request`] with the destructive changes listed separately.
+    pub async fn deploy_plan(&self, project: &str, request: &Deploy) -> Result<Plan, ClientError> {
+        self.send(Method::POST, &(project_path(project) + "/plan"), Some(request)).await
+    }
+
+    /// `GET /projects/{project}/adoption`.
+    pub async fn adoption(&self, project: &str) -> Result<Adoption, ClientError> {
+        self.get(&(project_path(project) + "/adoption")).await
+    }
+
+    /// `GET /hosts/{host}/compose-projects`.
+    pub async fn compose_projects(&self, host: &str) -> Result<ComposeProjectList, ClientError> {
+        self.get(&(host_path(host) + "/compose-projects")).await
+    }
+
+    /// `GET /projects/{project}/source`.
+    pub async fn project_source(
+        &self,
+        project: &str,
+        deployment: Option<&str>,
+    ) -> Result<ProjectSource, ClientError> {
+        let path = project_path(project) + "/source";
+        self.get(&with_query(&path, &[("deployment", deployment.map(str::to_owned))])).await
+    }
+
+    /// `GET /projects/{project}/variables`.
+    pub async fn project_variables(&self, project: &str) -> Result<ProjectVariableList, ClientError> {
+        self.get(&(project_path(project) + "/variables")).await
+    }
+
+    /// `PATCH /projects/{project}/variables`.
+    pub async fn change_project_variables(
+        &self,
+        project: &str,
+        change: &ChangeVariables,
+    ) -> Result<(), ClientError> {
+        let path = project_path(project) + "/variables";
+        self.exchange::<_, serde_json::Value>((Method::PATCH, &path), None, Some(change)).await.map(drop)
+    }
+
+    /// `POST /blobs/missing`.
+    pub async fn missing_blobs(&self, blobs: &BlobList) -> Result<BlobList, ClientError> {
+        self.send(Method::POST, "/blobs/missing", Some(blobs)).await
+    }
+
+    /// `PUT /blobs/{sha256}`.
+    pub async fn put_blob(&self, sha256: &str, content: Vec<u8>) -> Result<(), ClientError> {
+        let path = format!("/blobs/{}", path_part(sha256));
+        let request = self.request(Method::PUT, &path).header("content-type", "application/octet-stream");
+        self.execute(&path, request.timeout(Duration::from_secs(90)).body(content)).await.map(drop)
+    }
+
+    /// `DELETE /projects/{project}`. Returns `None` if no service had to be stopped.
+    pub async fn remove_project(&self, project: &str, volumes: bool) -> DeploymentResult {
+        let path = format!("{}?volumes={volumes}", project_path(project));
+        self.request_deployment((Method::DELETE, &path), None::<&()>).await
+    }
+
+    /// `GET /deployments`.
+    pub async fn deployments(
+        &self,
+        project: Option<&str>,
+        limit: Option<u32>,
+    ) -> Result<DeploymentList, ClientError> {
+        let (project, limit) = (project.map(str::to_owned), limit.map(|limit| limit.to_string()));
+        self.get(&with_query("/deployments", &[("project", project), ("limit", limit)])).await
+    }
+
+    /// `GET /deployments/{id}`.
+    pub async fn deployment(&self, id: &str) -> Result<Deployment, ClientError> {
+        self.get(&format!("/deployments/{}", path_part(id))).await
+    }
+
+    /// `POST /deployments/{id}/abort`.
+    pub async fn abort_deployment(&self, id: &str) -> Result<Deployment, ClientError> {
+        self.send(Method::POST, &format!("/deployments/{}/abort", path_part(id)), None::<&()>).await
+    }
+
+    /// `POST /deployments/{id}/approve`.
+    pub async fn approve_deployment(&self, id: &str) -> Result<Deployment, ClientError> {
+        self.send(Method::POST, &format!("/deployments/{}/approve", path_part(id)), None::<&()>).await
+    }
+
+    /// `GET /deployments/{id}/canary`.
+    pub async fn canary_stages(
+        &self,
+        id: &str,
+    ) -> Result<crate::services::canary::CanaryStageList, ClientError> {
+        self.get(&format!("/deployments/{}/canary", path_part(id))).await
+    }
+
+    /// `POST /projects/{project}/image-updates/check`.
+    pub async fn check_images(&self, project: &str) -> Result<ImageUpdateList, ClientError> {
+        self.send(Method::POST, &(project_path(project) + "/image-updates/check"), None::<&()>).await
+    }
+
+    /// `POST /projects/{project}/image-updates`.
+    pub async fn update_images(&self, project: &str, update: &UpdateImages) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(project_path(project) + "/image-updates")), Some(update))
+            .await
+    }
+
+    /// `GET /app-telemetry`.
+    pub async fn app_telemetry(&self) -> Result<AppTelemetry, ClientError> {
+        self.get("/app-telemetry").await
+    }
+
+    /// `PATCH /app-telemetry`.
+    pub async fn set_app_telemetry(&self, change: &SetAppTelemetry) -> Result<AppTelemetry, ClientError> {
+        self.send(Method::PATCH, "/app-telemetry", Some(change)).await
+    }
+
+    /// `GET /services`.
+    pub async fn services(&self, project: Option<&str>) -> Result<ServiceList, ClientError> {
+        self.get(&with_query("/services", &[("project", project.map(str::to_owned))])).await
+    }
+
+    /// `GET /services/{project}/{service}`.
+    pub async fn service(&self, project: &str, service: &str) -> Result<Service, ClientError> {
+        self.get(&service_path(project, service)).await
+    }
+
+    /// `GET /services/{project}/{service}/releases`.
+    pub async fn releases(&self, project: &str, service: &str) -> Result<ReleaseList, ClientError> {
+        self.get(&(service_path(project, service) + "/releases")).await
+    }
+
+    /// `POST /services/{project}/{service}/rollback`. Returns `None` if the service already runs that release.
+    pub async fn roll_back(&self, project: &str, service: &str, to: &Rollback) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/rollback")), Some(to))
+            .await
+    }
+
+    /// `POST /services/{project}/{service}/restart`.
+    pub async fn restart_service(&self, project: &str, service: &str) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/restart")), None::<&()>)
+            .await
+    }
+
+    /// `POST /services/{project}/{service}/stop`. Returns `None` if the service is already stopped.
+    pub async fn stop_service(&self, project: &str, service: &str) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/stop")), None::<&()>)
+            .await
+    }
+
+    /// `POST /services/{project}/{service}/start`. Returns `None` if the service is not stopped.
+    pub async fn start_service(&self, project: &str, service: &str) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/start")), None::<&()>)
+            .await
+    }
+
+    /// `DELETE /services/{project}/{service}`.
+    pub async fn remove_service(&self, project: &str, service: &str) -> DeploymentResult {
+        self.request_deployment((Method::DELETE, &service_path(project, service)), None::<&()>).await
+    }
+
+    /// `POST /services/{project}/{service}/scale`. Returns `None` if the replica count is unchanged.
+    pub async fn scale(&self, project: &str, service: &str, to: Scale) -> DeploymentResult {
+        self.request_deployment((Method::POST, &(service_path(project, service) + "/scale")), Some(&to)).await
+    }
+
+    /// `GET /services/{project}/{service}/logs`.
+    pub async fn logs(&self, project: &str, service: &str, query: &LogQuery) -> Result<Logs, ClientError> {
+        self.get(&log_path(project, service, query, None)).await
+    }
+
+    /// `GET /services/{project}/{service}/logs` with `follow`: returns the most recent lines, then streams new ones.
+    pub async fn follow_logs(
+        &self,
+        project: &str,
+        service: &str,
+        query: &LogQuery,
+    ) -> Result<LogStream, ClientError> {
+        let path = log_path(project, service, query, Some("true".to_owned()));
+        let request = self.request(Method::GET, &path).header("accept", "application/x-ndjson");
+        // Only the response headers have a deadline; the body may stream indefinitely.
+        let result = tokio::time::timeout(IDLE_TIMEOUT, self.execute(&path, request)).await;
+        let timed_out = || self.unexpected(&path, "timed out".to_owned());
+        let response = result.map_err(|_| timed_out())??;
+        Ok(LogStream { response, buffer: Vec::new(), ready: VecDeque::new() })
+    }
+
+    /// `GET /projects/{project}/secrets`.
+    pub async fn secrets(&self, project: &str) -> Result<SecretList, ClientError> {
+        self.get(&(project_path(project) + "/secrets")).await
+    }
+
+    /// `PUT /projects/{project}/secrets/{name}`.
+    pub async fn set_secret(&self, project: &str, name: &str, secret: &SetSecret) -> Result<(), ClientError> {
+        self.put(&secret_path(project, name), secret).await
+    }
+
+    /// `DELETE /projects/{project}/secrets/{name}`.
+    pub async fn remove_secret(&self, project: &str, name: &str) -> Result<(), ClientError> {
+        self.delete(&secret_path(project, name)).await
+    }
+
+    /// `GET /registries`.
+    pub async fn registries(&self) -> Result<RegistryList, ClientError> {
+        self.get("/registries").await
+    }
+
+    /// `PUT /registries`.
+    pub async fn set_registry(&self, registry: &SetRegistry) -> Result<(), ClientError> {
+        self.put("/registries", registry).await
+    }
+
+    /// `DELETE /registries/{registry}`.
+    pub async fn remove_registry(&self, registry: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/registries/{}", path_part(registry))).await
+    }
+
+    async fn request_deployment<B: serde::Serialize>(
+        &self,
+        call: (Method, &str),
+        body: Option<&B>,
+    ) -> DeploymentResult {
+        self.exchange(call, None, body).await.map(|answer| answer.value)
+    }
+
+    async fn put<B: serde::Serialize>(&self, path: &str, body: &B) -> Result<(), ClientError> {
+        self.exchange::<B, serde_json::Value>((Method::PUT, path), None, Some(body)).await.map(drop)
+    }
+}
+
+fn log_path(project: &str, service: &str, query: &LogQuery, follow: Option<String>) -> String {
+    let LogQuery { replica, limit, since, contains } = query.clone();
+    let number = |number: Option<u32>| number.map(|number| number.to_string());
+    let parameters = [
+        ("replica", number(replica)),
+        ("limit", number(limit)),
+        ("since", since),
+        ("contains", contains),
+        ("follow", follow),
+    ];
+    with_query(&(service_path(project, service) + "/logs"), &parameters)
+}

@@ -1,0 +1,42 @@
+//! Client methods for Git sources.
+
+use reqwest::Method;
+
+use super::{Client, ClientError, path_part};
+use crate::services::git::{ApproveCommit, SavedSource, SetSource, Source, SourceList};
+
+fn source_path(name: &str) -> String {
+    format!("/sources/{}", path_part(name))
+}
+
+impl Client {
+    /// `GET /sources`.
+    pub async fn sources(&self) -> Result<SourceList, ClientError> {
+        self.get("/sources").await
+    }
+
+    /// `GET /sources/{name}`.
+    pub async fn source(&self, name: &str) -> Result<Source, ClientError> {
+        self.get(&source_path(name)).await
+    }
+
+    /// `PUT /sources/{name}`.
+    pub async fn set_source(&self, name: &str, source: &SetSource) -> Result<SavedSource, ClientError> {
+        self.send(Method::PUT, &source_path(name), Some(source)).await
+    }
+
+    /// `POST /sources/{name}/sync`.
+    pub async fn sync_source(&self, name: &str) -> Result<Source, ClientError> {
+        self.send(Method::POST, &(source_path(name) + "/sync"), None::<&()>).await
+    }
+
+    /// `POST /sources/{name}/approve`.
+    pub async fn approve_commit(&self, name: &str, commit: &ApproveCommit) -> Result<Source, ClientError> {
+        self.send(Method::POST, &(source_path(name) + "/approve"), Some(commit)).await
+    }
+
+    /// `DELETE /sources/{name}`.
+    pub async fn remove_source(&self, name: &str) -> Result<(), ClientError> {
+        self.delete(&source_path(name)).await
+    }
+}

@@ -1,0 +1,24 @@
+//! Client methods for the mesh.
+
+use api_base::ClientError;
+use api_base::client::path_part;
+use reqwest::Method;
+
+use super::Client;
+use crate::mesh::{Mesh, MeshSettings};
+
+impl Client {
+    /// `GET /mesh`.
+    pub async fn mesh(&self) -> Result<Mesh, ClientError> {
+        self.get("/mesh").await
+    }
+
+    /// `PUT /mesh/hosts/{host}`.
+    pub async fn set_mesh_settings(
+        &self,
+        host: &str,
+        settings: &MeshSettings,
+    ) -> Result<MeshSettings, ClientError> {
+        self.send(Method::PUT, &format!("/mesh/hosts/{}", path_part(host)), Some(settings)).await
+    }
+}

@@ -1,0 +1,100 @@
+//! Calls for volumes, backups and restores.
+
+use api_base::ClientError;
+use api_base::client::{path_part, with_query};
+use reqwest::Method;
+
+use super::Client;
+use crate::volumes::{
+    Backup, BackupKey, BackupList, BackupSchedule, BackupTarget, BackupTargetList, NewBackup, NewRestore,
+    Restore, SetBackupSchedule, SetBackupTarget, VolumeList,
+};
+
+fn filtered(path: &str, project: Option<&str>, volume: Option<&str>) -> String {
+    with_query(path, &[("project", project.map(str::to_owned)), ("volume", volume.map(str::to_owned))])
+}
+
+impl Client {
+    /// `GET /volumes`.
+    pub async fn volumes(&self, project: Option<&str>) -> Result<VolumeList, ClientError> {
+        self.get(&filtered("/volumes", project, None)).await
+    }
+
+    /// `DELETE /volumes/{id}`.
+    pub async fn delete_volume(&self, id: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/volumes/{}", path_part(id))).await
+    }
+
+    /// `GET /backups`.
+    pub async fn backups(
+        &self,
+        project: Option<&str>,
+        volume: Option<&str>,
+    ) -> Result<BackupList, ClientError> {
+        self.get(&filtered("/backups", project, volume)).await
+    }
+
+    /// `GET /backups/{id}`.
+    pub async fn backup(&self, id: &str) -> Result<Backup, ClientError> {
+        self.get(&format!("/backups/{}", path_part(id))).await
+    }
+
+    /// `POST /backups`.
+    pub async fn start_backup(&self, backup: &NewBackup) -> Result<Backup, ClientError> {
+        self.send(Method::POST, "/backups", Some(backup)).await
+    }
+
+    /// `DELETE /backups/{id}`.
+    pub async fn delete_backup(&self, id: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/backups/{}", path_part(id))).await
+    }
+
+    /// `POST /restores`.
+    pub async fn start_restore(&self, restore: &NewRestore) -> Result<Restore, ClientError> {
+        self.send(Method::POST, "/restores", Some(restore)).await
+    }
+
+    /// `GET /restores/{id}`.
+    pub async fn restore(&self, id: &str) -> Result<Restore, ClientError> {
+        self.get(&format!("/restores/{}", path_part(id))).await
+    }
+
+    /// `PUT /backup-schedules`.
+    pub async fn set_backup_schedule(&self, set: &SetBackupSchedule) -> Result<BackupSchedule, ClientError> {
+        self.send(Method::PUT, "/backup-schedules", Some(set)).await
+    }
+
+    /// `DELETE /backup-schedules`.
+    pub async fn delete_backup_schedule(&self, project: &str, volume: &str) -> Result<(), ClientError> {
+        self.delete(&filtered("/backup-schedules", Some(project), Some(volume))).await
+    }
+
+    /// `GET /backup-targets`.
+    pub async fn backup_targets(&self) -> Result<BackupTargetList, ClientError> {
+        self.get("/backup-targets").await
+    }
+
+    /// `PUT /backup-targets/{name}`.
+    pub async fn set_backup_target(
+        &self,
+        name: &str,
+        target: &SetBackupTarget,
+    ) -> Result<BackupTarget, ClientError> {
+        self.send(Method::PUT, &format!("/backup-targets/{}", path_part(name)), Some(target)).await
+    }
+
+    /// `DELETE /backup-targets/{name}`.
+    pub async fn delete_backup_target(&self, name: &str) -> Result<(), ClientError> {
+        self.delete(&format!("/backup-targets/{}", path_part(name))).await
+    }
+
+    /// `POST /backup-targets/{name}/scan`.
+    pub async fn scan_backup_target(&self, name: &str) -> Result<BackupList, ClientError> {
+        self.send(Method::POST, &format!("/backup-targets/{}/scan", path_part(name)), None::<&()>).await
+    }
+
+    /// `POST /backup-key/export`.
+    pub async fn export_backup_key(&self) -> Result<BackupKey, ClientError> {
+        self.send(Method::POST, "/backup-key/export", None::<&()>).await
+    }
+}

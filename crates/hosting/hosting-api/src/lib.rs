@@ -1,0 +1,21 @@
+//! JSON types and client calls for the hosting routes.
+
+pub mod adoption;
+pub mod availability;
+pub mod builds;
+pub mod client;
+pub mod hosts;
+pub mod ingress;
+pub mod jobs;
+pub mod mesh;
+pub mod registry;
+pub mod services;
+mod states;
+pub mod streams;
+pub mod supervisor;
+pub mod tasks;
+pub mod upgrades;
+pub mod uploads;
+pub mod volumes;
+
+pub use client::Client;

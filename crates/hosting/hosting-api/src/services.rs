@@ -1,0 +1,448 @@
+//! /api/v1/projects, /services, /deployments and related resources: the workloads that run on hosts.
+
+pub mod canary;
+pub mod git;
+pub mod image_updates;
+pub mod source;
+pub mod telemetry;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::states;
+use crate::uploads::Upload;
+
+/// A file with its text.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TextFile {
+    /// The file name used in diagnostics.
+    pub name: String,
+    /// The content.
+    pub text: String,
+}
+
+/// Body of `POST /projects/{project}/deployments` and of `…/plan`: Compose files and what they refer to.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Deploy {
+    /// Compose files; later files override earlier ones. With `redeploy`, they replace the stored ones if given.
+    #[serde(default)]
+    pub files: Vec<TextFile>,
+    /// Values of the variables that the files use.
+    #[serde(default)]
+    pub variables: BTreeMap<String, String>,
+    /// Enabled profiles.
+    #[serde(default)]
+    pub profiles: Vec<String>,
+    /// Texts of the files that `env_file:` names, by path.
+    #[serde(default)]
+    pub env_files: BTreeMap<String, String>,
+    /// Contents of the files that `secrets:` names, by path, in base64.
+    #[serde(default)]
+    pub secret_files: BTreeMap<String, String>,
+    /// Contents of the files that `configs:` names, by path, in base64.
+    #[serde(default)]
+    pub config_files: BTreeMap<String, String>,
+    /// Deployment message.
+    #[serde(default)]
+    pub message: String,
+    /// Recreate replicas even if nothing changed.
+    #[serde(default)]
+    pub force: bool,
+    /// Content of relative bind mounts, by path such as `./nginx.conf`. A path without an entry is a persistent
+    /// directory on the host.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub uploads: BTreeMap<String, Upload>,
+    /// Allow absolute bind mounts, `privileged` and other host access, on hosts that permit it. Audited.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_host_access: bool,
+    /// What `build:` sections refer to, and how to build. Without it, services that have `image:` are not built.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<crate::builds::BuildInputs>,
+    /// The files, links and excluded paths in each upload, relative to it. With these a plan can name the files that
+    /// would be deleted before the blobs are sent.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub upload_files: BTreeMap<String, Vec<String>>,
+    /// Take over a Docker Compose project, with its volumes and directories.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adopt: Option<crate::adoption::Adopt>,
+    /// Allow the host access that each service already has, and no more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_host_access: bool,
+    /// Start from the stored source. Variables and the contents of files in this request override stored ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redeploy: Option<crate::services::source::Redeploy>,
+}
+
+impl std::fmt::Debug for Deploy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Deploy").field("files", &self.files.len()).finish_non_exhaustive()
+    }
+}
+
+/// What a deployment would do.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Plan {
+    /// The project.
+    pub project: String,
+    /// Volumes that start empty, files that are deleted and foreign containers that are stopped. `text` begins with these.
+    #[serde(default)]
+    #[schema(required)]
+    pub destructive: Vec<String>,
+    /// Each service, by name.
+    pub services: Vec<PlannedService>,
+    /// Warnings, with the file position if available.
+    pub warnings: Vec<String>,
+    /// Reasons the deployment would be rejected; empty if it can start.
+    pub refusals: Vec<String>,
+    /// Human-readable plan, one line per action.
+    pub text: Vec<String>,
+}
+
+/// What a deployment would do to a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PlannedService {
+    /// Service name.
+    pub name: String,
+    /// `new`, `changed`, `scaled`, `unchanged`, `removed`.
+    #[schema(value_type = states::ServiceChange)]
+    pub change: String,
+    /// Human-readable changes, such as `image nginx:1 → nginx:2`.
+    pub changes: Vec<String>,
+    /// Replicas before.
+    pub replicas_before: u32,
+    /// Replicas after.
+    pub replicas_after: u32,
+    /// Human-readable update strategy.
+    pub update: String,
+    /// Where its replicas would run.
+    pub hosts: Vec<String>,
+}
+
+/// A deployment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Deployment {
+    /// Deployment ID.
+    pub id: String,
+    /// The project name.
+    pub project: String,
+    /// `running`, `rolling back`, `done`, `rolled back`, `superseded`.
+    #[schema(value_type = states::DeploymentState)]
+    pub state: String,
+    /// Why it was rolled back.
+    #[schema(required)]
+    pub reason: Option<String>,
+    /// The services in the deployment.
+    pub services: Vec<DeployedService>,
+    /// Who started it.
+    pub created_by: String,
+    /// Deployment message.
+    pub message: String,
+    /// RFC 3339.
+    pub created_at: String,
+    /// RFC 3339.
+    #[schema(required)]
+    pub finished_at: Option<String>,
+}
+
+/// A service of a deployment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeployedService {
+    /// Service name.
+    pub name: String,
+    /// The previous release number.
+    #[schema(required)]
+    pub from: Option<u32>,
+    /// The new release number; `null` if the service is removed.
+    #[schema(required)]
+    pub to: Option<u32>,
+    /// `waiting`, `done`, `failed`.
+    #[schema(value_type = states::DeployedState)]
+    pub state: String,
+    /// Why it failed, or a warning from its replicas when it is done.
+    #[schema(required)]
+    pub reason: Option<String>,
+    /// What it waits for.
+    #[schema(required)]
+    pub waits_for: Option<String>,
+    /// Ready replicas of the new release.
+    pub ready: u32,
+    /// Desired number of replicas.
+    pub wanted: u32,
+    /// Ready replicas of the previous release.
+    #[serde(default)]
+    #[schema(required)]
+    pub old_ready: u32,
+}
+
+/// Response of `GET /deployments`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeploymentList {
+    /// Newest first.
+    pub items: Vec<Deployment>,
+    /// The `before` value for the next page; `null` on the last page.
+    #[schema(required)]
+    pub next: Option<String>,
+}
+
+/// A project.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Project {
+    /// Project name.
+    pub name: String,
+    /// Its services.
+    pub services: Vec<Service>,
+    /// The deployment in progress.
+    #[schema(required)]
+    pub deployment: Option<Deployment>,
+    /// Volumes with the hosts that they are on.
+    pub volumes: Vec<Volume>,
+    /// RFC 3339.
+    pub created_at: String,
+}
+
+/// Response of `GET /projects`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProjectList {
+    /// Sorted by name.
+    pub items: Vec<Project>,
+}
+
+/// A volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Volume {
+    /// Its name in the project.
+    pub name: String,
+    /// The host that it is on.
+    pub host: String,
+    /// Whether a service uses it.
+    pub used: bool,
+}
+
+/// A service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Service {
+    /// Service ID.
+    pub id: String,
+    /// The project.
+    pub project: String,
+    /// Service name.
+    pub name: String,
+    /// `healthy`, `running` (no health check), `degraded` (some replicas are failing), `failed` (all are
+    /// failing), `stranded` (no replica's host can report), `updating`, `completed` (exited with 0) or
+    /// `stopped`.
+    #[schema(value_type = states::ServiceState)]
+    pub state: String,
+    /// The image.
+    pub image: String,
+    /// The number of the release that it runs; `null`: none yet.
+    #[schema(required)]
+    pub release: Option<u32>,
+    /// Desired number of replicas.
+    pub wanted: u32,
+    /// Replicas known to be ready. Excludes hosts that are offline or whose engine is not responding.
+    pub ready: u32,
+    /// What it is waiting for, if not all replicas are ready.
+    #[schema(required)]
+    pub waits_for: Option<String>,
+    /// Published ports, such as `8080/tcp → 80`.
+    pub ports: Vec<String>,
+    /// Volumes shared by its replicas; all replicas run on the volumes' host.
+    pub volumes: Vec<String>,
+    /// Its replicas.
+    pub replicas: Vec<Replica>,
+}
+
+/// Response of `GET /services`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ServiceList {
+    /// Sorted by project and name.
+    pub items: Vec<Service>,
+}
+
+/// A replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Replica {
+    /// Replica ID.
+    pub id: String,
+    /// Its container's name.
+    pub name: String,
+    /// The project.
+    pub project: String,
+    /// The service.
+    pub service: String,
+    /// Its number within the service.
+    pub number: u32,
+    /// `starting`, `healthy`, `running` (no health check), `unhealthy`, `stopped`, `completed`, `failed`,
+    /// `replaced` (by a copy on another host) or `stranded`. A replica is stranded if its host is offline, has not
+    /// connected since the server started, or has no reachable engine; other fields keep their last known values.
+    #[schema(value_type = states::ReplicaStatus)]
+    pub state: String,
+    /// Lifecycle phase: `preparing`, `starting`, `serving`, `draining` or `removing`.
+    #[schema(value_type = states::ReplicaPhase)]
+    pub phase: String,
+    /// The host's name.
+    pub host: String,
+    /// Whether its host is connected; if not, other fields keep their last known values.
+    pub host_online: bool,
+    /// The number of its release.
+    pub release: u32,
+    /// Container ID.
+    #[schema(required)]
+    pub container: Option<String>,
+    /// Its addresses within the project.
+    pub addresses: Vec<String>,
+    /// Number of restarts by the engine.
+    pub restarts: u64,
+    /// When it was started, RFC 3339.
+    #[schema(required)]
+    pub started_at: Option<String>,
+    /// Exit code.
+    #[schema(required)]
+    pub exit_code: Option<i64>,
+    /// Description of the current problem, if any.
+    #[schema(required)]
+    pub reason: Option<String>,
+    /// Its last log lines, if it failed.
+    pub last_lines: Vec<String>,
+}
+
+/// A release of a service.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Release {
+    /// Release number.
+    pub number: u32,
+    /// The image.
+    pub image: String,
+    /// Whether this is the service's current release.
+    pub current: bool,
+    /// Whether it was ever deployed successfully with at least one replica.
+    pub served: bool,
+    /// How many replicas it has.
+    pub replicas: u32,
+    /// Who created it.
+    pub author: String,
+    /// Deployment message.
+    pub message: String,
+    /// RFC 3339.
+    pub created_at: String,
+    /// Human-readable changes from the previous release.
+    pub changes: Vec<String>,
+}
+
+/// Response of `GET /services/{project}/{service}/releases`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ReleaseList {
+    /// Newest first.
+    pub items: Vec<Release>,
+}
+
+/// Body of `POST /services/{project}/{service}/rollback`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rollback {
+    /// Target release. Default: the latest successful release before the current one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<u32>,
+    /// Deployment message.
+    #[serde(default)]
+    pub message: String,
+}
+
+/// Body of `POST /services/{project}/{service}/scale`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Scale {
+    /// Desired number of replicas.
+    pub replicas: u32,
+}
+
+/// A secret of a project, without its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Secret {
+    /// Secret name.
+    pub name: String,
+    /// Content version, starting at 1.
+    pub version: u32,
+    /// Length of the content in bytes.
+    pub size_bytes: u64,
+    /// Services whose current release has it.
+    pub used_by: Vec<String>,
+    /// Who set it.
+    pub created_by: String,
+    /// RFC 3339.
+    pub created_at: String,
+}
+
+/// Response of `GET /projects/{project}/secrets`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SecretList {
+    /// Sorted by name.
+    pub items: Vec<Secret>,
+}
+
+/// A credential for a registry, without its password.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Registry {
+    /// Host and port as written in image references; `docker.io` for images without a registry.
+    pub registry: String,
+    /// Registry username.
+    pub username: String,
+    /// Who set it.
+    pub created_by: String,
+    /// RFC 3339.
+    pub created_at: String,
+}
+
+/// Response of `GET /registries`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RegistryList {
+    /// Sorted by registry.
+    pub items: Vec<Registry>,
+}
+
+/// Body of `PUT /registries`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetRegistry {
+    /// Host and port.
+    pub registry: String,
+    /// Registry username.
+    pub username: String,
+    /// The password or token.
+    pub password: String,
+}
+
+impl std::fmt::Debug for SetRegistry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SetRegistry").field("registry", &self.registry).finish_non_exhaustive()
+    }
+}
+
+/// A replica's log line.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LogLine {
+    /// RFC 3339 with microseconds.
+    pub at: String,
+    /// The replica as `web-1`.
+    pub replica: String,
+    /// The host's name.
+    pub host: String,
+    /// `out` or `err`.
+    #[schema(value_type = states::OutputStream)]
+    pub stream: String,
+    /// The text, with invalid UTF-8 replaced.
+    pub text: String,
+}
+
+/// Response of `GET /services/{project}/{service}/logs`; with `follow`, one JSON object per line
+/// (`application/x-ndjson`).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Logs {
+    /// In chronological order.
+    pub items: Vec<LogLine>,
+    /// Hosts that could not be queried, with the reason.
+    pub missing: Vec<String>,
+}

@@ -1,0 +1,145 @@
+//! /api/v1/sources: Git repositories that the server deploys from.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::states;
+
+/// The location and kind of a source's files.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct SourceSettings {
+    /// `https://HOST/PATH`, `ssh://USER@HOST/PATH` or `USER@HOST:PATH`. Plain HTTP works on loopback only.
+    pub url: String,
+    /// The branch. Default: `main`.
+    pub branch: String,
+    /// The directory in the repository. Default: its root.
+    pub path: String,
+    /// `project` (default) for a Compose project, or `configs` for the configurations that `muster.yaml` lists.
+    #[schema(value_type = states::SourceKind)]
+    pub kind: String,
+    /// The project to deploy. Default: the source's name.
+    pub project: Option<String>,
+    /// Compose files, relative to `path`. Default: those that `muster deploy` finds.
+    pub files: Vec<String>,
+    /// Compose profiles to enable.
+    pub profiles: Vec<String>,
+    /// Polling interval for new commits, 5 to 86400 seconds; 0 relies on the push hook. Default: 60.
+    pub poll_seconds: u32,
+    /// The user name that goes with the token. Default: `git`.
+    pub username: Option<String>,
+    /// The CA certificates to trust for HTTPS instead of the system's, in PEM.
+    pub ca: Option<String>,
+    /// The SSH host keys to accept, as lines of a `known_hosts` file. Required for SSH.
+    pub known_hosts: Option<String>,
+}
+
+impl Default for SourceSettings {
+    fn default() -> Self {
+        Self {
+            url: String::new(),
+            branch: "main".to_owned(),
+            path: String::new(),
+            kind: "project".to_owned(),
+            project: None,
+            files: Vec::new(),
+            profiles: Vec::new(),
+            poll_seconds: 60,
+            username: None,
+            ca: None,
+            known_hosts: None,
+        }
+    }
+}
+
+/// Body of `PUT /sources/{name}`. Omitted credentials are kept unless the URL changes; empty ones are removed.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetSource {
+    /// The settings, which replace the previous ones.
+    pub settings: SourceSettings,
+    /// An access token or password for HTTPS.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// A private SSH key without a passphrase.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ssh_key: Option<String>,
+    /// Replace the secret of the push hook.
+    #[serde(default)]
+    pub new_hook_secret: bool,
+}
+
+impl fmt::Debug for SetSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SetSource").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+/// A Git source and the state of its latest commit.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Source {
+    /// Source name.
+    pub name: String,
+    /// Its settings.
+    pub settings: SourceSettings,
+    /// `syncing` (fetching or building), `waiting` (for approval), `deploying`, `synced`, `failed`, or `superseded`
+    /// (by someone else's deployment or rollout).
+    #[schema(value_type = states::SourceState)]
+    pub state: String,
+    /// The commit that `state` refers to.
+    #[schema(required)]
+    pub commit: Option<String>,
+    /// The first line of its message.
+    #[schema(required)]
+    pub subject: Option<String>,
+    /// The last commit that was deployed completely.
+    #[schema(required)]
+    pub synced_commit: Option<String>,
+    /// Why it failed, or what needs approval. Empty for viewers.
+    pub reasons: Vec<String>,
+    /// Warnings about the commit. Empty for viewers.
+    pub warnings: Vec<String>,
+    /// The deployment that the commit started.
+    #[schema(required)]
+    pub deployment: Option<String>,
+    /// The assignments that the commit describes.
+    pub assignments: Vec<String>,
+    /// Time of the last successful repository check since this server started, RFC 3339.
+    #[schema(required)]
+    pub checked_at: Option<String>,
+    /// Where the Git server should send push events.
+    pub hook_url: String,
+}
+
+/// Response of `PUT /sources/{name}`.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SavedSource {
+    /// The source.
+    pub source: Source,
+    /// The secret of the push hook, if it is new. It is not shown again.
+    #[schema(required)]
+    pub secret: Option<String>,
+}
+
+impl fmt::Debug for SavedSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SavedSource").field("source", &self.source).finish_non_exhaustive()
+    }
+}
+
+/// Response of `GET /sources`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SourceList {
+    /// Sorted by name.
+    pub items: Vec<Source>,
+}
+
+/// Body of `POST /sources/{name}/approve`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ApproveCommit {
+    /// The full ID of the commit that is awaiting approval.
+    pub commit: String,
+}

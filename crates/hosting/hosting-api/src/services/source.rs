@@ -1,0 +1,86 @@
+//! A project's stored source, its variables, and redeployment.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::TextFile;
+
+/// Response of `GET /projects/{project}/source`. The contents of secrets are never included.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProjectSource {
+    /// The project.
+    pub project: String,
+    /// The deployment that these files started; `null` if they changed no service.
+    #[schema(required)]
+    pub deployment: Option<String>,
+    /// False if an older server version deployed it. In that case only the Compose files are stored, which is not
+    /// enough to redeploy.
+    pub complete: bool,
+    /// Compose files; later files override earlier ones.
+    pub files: Vec<TextFile>,
+    /// The values that the files were read with, including those of project variables.
+    pub variables: BTreeMap<String, String>,
+    /// Enabled profiles.
+    pub profiles: Vec<String>,
+    /// Texts of the files that `env_file:`, `include:` and `extends:` name, by path.
+    pub env_files: BTreeMap<String, String>,
+    /// Contents of the files that `configs:` names, by path, in base64.
+    pub config_files: BTreeMap<String, String>,
+    /// What is stored for a redeployment but not returned: secrets, uploads and build contexts.
+    pub omitted: Vec<String>,
+}
+
+/// Deploys a project's stored source instead of uploaded files, with its uploads, built images and host access.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct Redeploy {
+    /// The deployment whose source to use. Default: the latest one that was not rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<String>,
+    /// Project variables to change; `null` removes one. A deployment saves them, and a plan does not.
+    pub variables: BTreeMap<String, Option<String>>,
+}
+
+/// Body of `PATCH /projects/{project}/variables`.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeVariables {
+    /// New values by name; `null` removes a variable. Others are kept.
+    pub variables: BTreeMap<String, Option<String>>,
+}
+
+/// A project variable. It overrides a variable of the same name that is sent with the Compose files.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProjectVariable {
+    /// Variable name.
+    pub name: String,
+    /// Its value; `null` for viewers.
+    #[schema(required)]
+    pub value: Option<String>,
+    /// Who set it.
+    pub updated_by: String,
+    /// RFC 3339.
+    pub updated_at: String,
+}
+
+/// Response of `GET /projects/{project}/variables`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ProjectVariableList {
+    /// Sorted by name.
+    pub items: Vec<ProjectVariable>,
+}
+
+macro_rules! opaque_debug {
+    ($($name:ident),+) => {$(
+        impl fmt::Debug for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.debug_struct(stringify!($name)).finish_non_exhaustive()
+            }
+        }
+    )+};
+}
+
+opaque_debug!(ProjectSource, Redeploy, ChangeVariables, ProjectVariable);

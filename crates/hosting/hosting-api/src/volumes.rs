@@ -1,0 +1,323 @@
+//! Volumes, their backups and restores, backup schedules and backup targets.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::states;
+
+/// The built-in target: a directory on the server's disk.
+pub const SERVER_TARGET: &str = "server";
+
+/// Response of `GET /volumes`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeList {
+    /// By project and name.
+    pub items: Vec<HostVolume>,
+}
+
+/// A project's volume on one host.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HostVolume {
+    /// Volume ID.
+    pub id: String,
+    /// Its project.
+    pub project: String,
+    /// Its name in the project.
+    pub name: String,
+    /// Its name in Docker.
+    pub docker_name: String,
+    /// Its host's name.
+    pub host: String,
+    /// Whether that host is connected.
+    pub host_online: bool,
+    /// `in_use`, `unused`, `restoring`, `replaced` (by a restore) or `deleting`.
+    #[schema(value_type = states::VolumeState)]
+    pub state: String,
+    /// The services that mount it.
+    pub services: Vec<String>,
+    /// When it was created, RFC 3339.
+    pub created_at: String,
+    /// Its backup schedule.
+    #[schema(required)]
+    pub schedule: Option<BackupSchedule>,
+    /// Its most recent backup, in any state.
+    #[schema(required)]
+    pub last_backup: Option<Backup>,
+    /// When its most recent successful backup started, RFC 3339.
+    #[schema(required)]
+    pub last_success_at: Option<String>,
+}
+
+/// How a backup gets consistent data.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupMode {
+    /// Stop the containers that mount the volume while its files are copied.
+    #[default]
+    Stop,
+    /// Copy the files while the containers run.
+    Live,
+    /// Save the standard output of a command that runs in the service's container.
+    Dump,
+}
+
+impl BackupMode {
+    /// Its name in JSON.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Stop => "stop",
+            Self::Live => "live",
+            Self::Dump => "dump",
+        }
+    }
+}
+
+/// How and where to back up.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct BackupOptions {
+    /// The target's name. Default: the schedule's, or `server`.
+    pub target: Option<String>,
+    /// Default: `dump` if there is a dump command, else the schedule's mode, or `stop`.
+    pub mode: Option<BackupMode>,
+    /// A shell command that writes the dump to standard output.
+    pub dump_command: Option<String>,
+    /// A shell command that loads the dump from standard input.
+    pub restore_command: Option<String>,
+    /// The service that runs these commands. Default: the only one that mounts the volume.
+    pub service: Option<String>,
+}
+
+/// Body of `POST /backups`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewBackup {
+    /// The project.
+    pub project: String,
+    /// The volume's name, or its ID if several hosts have a volume of that name.
+    pub volume: String,
+    /// Backup mode and target.
+    #[serde(default)]
+    pub options: BackupOptions,
+}
+
+/// Response of `GET /backups`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupList {
+    /// Newest first.
+    pub items: Vec<Backup>,
+}
+
+/// A backup of one volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Backup {
+    /// Backup ID.
+    pub id: String,
+    /// The project.
+    pub project: String,
+    /// The volume.
+    pub volume: String,
+    /// The host that it was taken on.
+    pub host: String,
+    /// `running`; `uploading` (on the server's disk, not verified at the target); `succeeded`; `failed`; `deleting`;
+    /// `verifying` (a scan discovered its file or flagged it for verification); `missing` (its file no longer exists).
+    #[schema(value_type = states::BackupState)]
+    pub state: String,
+    /// Why it failed, or why the last upload or deletion did.
+    #[schema(required)]
+    pub error: Option<String>,
+    /// The consistency mode.
+    pub mode: BackupMode,
+    /// The target's name.
+    pub target: String,
+    /// The file's `s3://` URL, or its path on the server.
+    pub location: String,
+    /// Size of the encrypted file.
+    #[schema(required)]
+    pub size_bytes: Option<u64>,
+    /// SHA-256 of the encrypted file, in hexadecimal.
+    #[schema(required)]
+    pub sha256: Option<String>,
+    /// Whether it can be restored.
+    pub restorable: bool,
+    /// The command that loads a dump.
+    #[schema(required)]
+    pub restore_command: Option<String>,
+    /// Whether a schedule started it. Retention applies only to those.
+    pub scheduled: bool,
+    /// Who started it.
+    pub created_by: String,
+    /// When it started, RFC 3339.
+    pub created_at: String,
+    /// When it was verified or failed, RFC 3339.
+    #[schema(required)]
+    pub finished_at: Option<String>,
+}
+
+/// Which scheduled backups to keep. A backup is kept if any rule selects it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct BackupRetention {
+    /// The most recent backups.
+    pub last: u32,
+    /// The last backup of each of this many days (UTC) that have one.
+    pub daily: u32,
+    /// The same for weeks.
+    pub weekly: u32,
+    /// The same for months.
+    pub monthly: u32,
+}
+
+/// Body of `PUT /backup-schedules`. It replaces the volume's schedule.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetBackupSchedule {
+    /// The project.
+    pub project: String,
+    /// The volume's name.
+    pub volume: String,
+    /// A cron expression, such as `0 3 * * *`.
+    pub cron: String,
+    /// An IANA time zone. Default: UTC.
+    pub time_zone: Option<String>,
+    /// Default: the last 7.
+    pub retention: Option<BackupRetention>,
+    /// Backup mode and target.
+    #[serde(default)]
+    pub options: BackupOptions,
+}
+
+/// A volume's backup schedule.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupSchedule {
+    /// The cron expression.
+    pub cron: String,
+    /// Its time zone.
+    pub time_zone: String,
+    /// Which backups are kept.
+    pub retention: BackupRetention,
+    /// Backup mode and target.
+    pub options: BackupOptions,
+    /// When the next backup starts, RFC 3339.
+    #[schema(required)]
+    pub next_at: Option<String>,
+}
+
+/// Body of `POST /restores`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct NewRestore {
+    /// Backup IDs, one per volume. The services switch to all of the new volumes at once.
+    pub backups: Vec<String>,
+    /// The host to restore on. Default: the volume's host if it is online, else any eligible host.
+    pub host: Option<String>,
+    /// The project to restore into. Default: the one that was backed up.
+    pub project: Option<String>,
+    /// When a service moves, start it with empty copies of the volumes that are not restored.
+    pub empty_volumes: bool,
+    /// Overrides the command that loads a dump.
+    pub restore_command: Option<String>,
+    /// Check the request and return the plan, and change nothing.
+    pub dry_run: bool,
+}
+
+/// Response of `GET /restores`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestoreList {
+    /// Newest first.
+    pub items: Vec<Restore>,
+}
+
+/// A restore into new volumes, and the switch to them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Restore {
+    /// Restore ID.
+    pub id: String,
+    /// The project.
+    pub project: String,
+    /// The backups' IDs.
+    pub backups: Vec<String>,
+    /// The volumes' names, in the same order.
+    pub volumes: Vec<String>,
+    /// The services that restart.
+    pub services: Vec<String>,
+    /// The host of the new volumes.
+    pub host: String,
+    /// `planned` (dry run), `copying`, `starting`, `loading` (a dump), `succeeded` or `failed`.
+    #[schema(value_type = states::RestoreState)]
+    pub state: String,
+    /// Why it failed.
+    #[schema(required)]
+    pub error: Option<String>,
+    /// Who started it.
+    pub created_by: String,
+    /// When it started, RFC 3339.
+    pub created_at: String,
+    /// When it ended, RFC 3339.
+    #[schema(required)]
+    pub finished_at: Option<String>,
+}
+
+/// Response of `GET /backup-targets`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupTargetList {
+    /// `server` first, then by name.
+    pub items: Vec<BackupTarget>,
+}
+
+/// Where backups are stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupTarget {
+    /// Target name.
+    pub name: String,
+    /// `s3://BUCKET/PREFIX`, or a directory on the server.
+    pub location: String,
+    /// The S3 endpoint, unless it is AWS.
+    #[schema(required)]
+    pub endpoint: Option<String>,
+    /// The S3 region.
+    #[schema(required)]
+    pub region: Option<String>,
+    /// The access key's ID.
+    #[schema(required)]
+    pub access_key_id: Option<String>,
+}
+
+/// Body of `PUT /backup-targets/{name}`. The server writes, reads and deletes a test object before it saves the target.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetBackupTarget {
+    /// `s3://BUCKET` or `s3://BUCKET/PREFIX`.
+    pub location: String,
+    /// The URL of an S3-compatible service. Default: AWS.
+    pub endpoint: Option<String>,
+    /// Default: `us-east-1`.
+    pub region: Option<String>,
+    /// The access key's ID.
+    pub access_key_id: String,
+    /// The secret key. It is never returned.
+    pub secret_access_key: String,
+    /// A CA certificate to trust for the endpoint, in PEM.
+    pub ca_pem: Option<String>,
+}
+
+/// Response of `POST /backup-key/export`.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupKey {
+    /// The age public key.
+    pub recipient: String,
+    /// The age identity that decrypts every backup of this server.
+    pub identity: String,
+}
+
+impl std::fmt::Debug for SetBackupTarget {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SetBackupTarget").field("location", &self.location).finish_non_exhaustive()
+    }
+}
+
+impl std::fmt::Debug for BackupKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BackupKey").field("recipient", &self.recipient).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,14 @@
+//! Arguments of the hosting commands.
+
+pub mod builds;
+pub mod deploy;
+pub mod hosts;
+pub mod images;
+pub mod ingress;
+pub mod jobs;
+pub mod mesh;
+pub mod services;
+pub mod sources;
+pub mod streams;
+pub mod telemetry;
+pub mod volumes;

@@ -1,0 +1,317 @@
+//! The command line of `muster hosts`.
+
+use std::path::PathBuf;
+
+use clap::{ArgAction, ArgGroup, Args, Subcommand};
+use cli_base::args::{Connection, Consent, Output};
+
+use crate::complete::{Noun, names};
+
+/// `muster hosts`.
+#[derive(Debug, Args)]
+pub struct HostsArgs {
+    #[command(subcommand)]
+    pub(crate) verb: HostsVerb,
+}
+
+/// What to do with hosts.
+#[derive(Debug, Subcommand)]
+pub(crate) enum HostsVerb {
+    /// Generate a join command and wait for the host to join
+    #[command(visible_alias = "join")]
+    Add(HostsAdd),
+    /// List hosts
+    List(HostsList),
+    /// Show host details
+    Show(HostsShow),
+    /// Change a host's name, labels, allowed mount paths or cordon status
+    Set(HostsSet),
+    /// Move a host's replicas to other hosts for maintenance
+    Drain(HostsDrain),
+    /// End a drain: stopped replicas start, and the host takes new ones
+    Undrain(HostsShow),
+    /// List unresponsive hosts with their countdown, or fail one over now
+    Failover(HostsFailover),
+    /// Declare an offline host dead and start its stranded replicas elsewhere
+    Fence(HostsFence),
+    /// Remove a host with nothing scheduled on it; its containers are left running
+    Rm(HostsRm),
+    /// Show a host's recent errors and deployment steps, even if it is offline
+    Log(HostsLog),
+    /// Upgrade the agent on hosts to a signed binary, in waves; containers and traffic continue
+    Upgrade(HostsUpgrade),
+    /// List, show or cancel agent upgrades
+    #[command(subcommand)]
+    Upgrades(HostUpgradesVerb),
+    /// Manage host join tokens
+    Tokens(HostTokensArgs),
+}
+
+/// `muster hosts add`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsAdd {
+    /// Name for the host [default: its hostname]
+    #[arg(value_name = "NAME")]
+    pub(crate) name: Option<String>,
+    /// Same as the NAME argument
+    #[arg(long = "name", value_name = "NAME", conflicts_with = "name")]
+    pub(crate) name_flag: Option<String>,
+    /// Lifetime of the single-use join command (90s, 15m, 12h, 7d)
+    #[arg(long, value_name = "DURATION", default_value = "1h")]
+    pub(crate) expires: String,
+    /// Replace an existing host whose machine was lost or reinstalled
+    #[arg(long, value_name = "HOST", conflicts_with_all = ["name", "name_flag"], add = names(Noun::Host))]
+    pub(crate) replace: Option<String>,
+    /// Let the host accept agent upgrades signed with this minisign public key, given as text or a file (repeatable)
+    #[arg(long, value_name = "KEY", env = "MUSTER_UPGRADE_KEY", value_parser = public_key)]
+    pub(crate) upgrade_key: Vec<String>,
+    /// Wait until the host joins and its container engine responds (default on a terminal); exit code 6 if the join
+    /// command expires first
+    #[arg(long, overrides_with = "no_wait")]
+    pub(crate) wait: bool,
+    /// Print the join command without waiting
+    #[arg(long, overrides_with = "wait")]
+    pub(crate) no_wait: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts list`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsList {
+    /// Watch for changes
+    #[arg(long, short)]
+    pub(crate) watch: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts show`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsShow {
+    /// Host name or ID
+    #[arg(add = names(Noun::Host))]
+    pub(crate) host: String,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts set`.
+#[derive(Debug, Clone, Args)]
+#[command(group(ArgGroup::new("change").multiple(true).required(true)
+    .args(["name", "labels", "cordon", "uncordon", "allow_path", "forbid_path", "adopting"])))]
+pub(crate) struct HostsSet {
+    /// Host name or ID
+    #[arg(add = names(Noun::Host))]
+    pub(crate) host: String,
+    /// Rename the host
+    #[arg(long, value_name = "NAME")]
+    pub(crate) name: Option<String>,
+    /// Label to set (KEY=VALUE) or remove (KEY-) (repeatable)
+    #[arg(long = "label", short = 'l', value_name = "CHANGE")]
+    pub(crate) labels: Vec<String>,
+    /// Mark the host unschedulable; running replicas are unaffected
+    #[arg(long, conflicts_with = "uncordon")]
+    pub(crate) cordon: bool,
+    /// Mark the host schedulable
+    #[arg(long)]
+    pub(crate) uncordon: bool,
+    /// Allow containers to mount this host path and its contents (repeatable)
+    #[arg(long, value_name = "PATH")]
+    pub(crate) allow_path: Vec<String>,
+    /// Stop allowing new containers to mount this host path
+    #[arg(long, value_name = "PATH")]
+    pub(crate) forbid_path: Vec<String>,
+    /// After restoring a server backup, set to false to let the host remove containers unknown to the server
+    #[arg(long, value_name = "BOOL", action = ArgAction::Set)]
+    pub(crate) adopting: Option<bool>,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts rm`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsRm {
+    /// Host name or ID
+    #[arg(add = names(Noun::Host))]
+    pub(crate) host: String,
+    /// Remove a permanently lost host even if services or volumes are placed on it
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts log`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsLog {
+    /// Host name or ID
+    #[arg(add = names(Noun::Host))]
+    pub(crate) host: String,
+    /// Number of most recent lines to show
+    #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=500))]
+    pub(crate) tail: u32,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts tokens`.
+#[derive(Debug, Args)]
+pub(crate) struct HostTokensArgs {
+    #[command(subcommand)]
+    pub(crate) verb: HostTokensVerb,
+}
+
+/// What to do with join tokens. `muster hosts add` makes them.
+#[derive(Debug, Subcommand)]
+pub(crate) enum HostTokensVerb {
+    /// List join tokens, newest first
+    List(HostTokensList),
+    /// Revoke a join token; a host that already joined with it is unaffected
+    Revoke(HostTokensRevoke),
+}
+
+/// `muster hosts tokens list`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostTokensList {
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts tokens revoke`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostTokensRevoke {
+    /// Token ID, as shown by the list command
+    #[arg(add = names(Noun::JoinToken))]
+    pub(crate) id: String,
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts drain`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsDrain {
+    #[command(flatten)]
+    pub(crate) target: HostsShow,
+    /// After the moves, stop the replicas that cannot move, dependents first
+    #[arg(long, conflicts_with = "no_wait")]
+    pub(crate) stop: bool,
+    /// Do not wait for the drain to finish
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// Maximum time to wait (90s, 15m, 12h); exit code 6 on timeout
+    #[arg(long, value_name = "DURATION", default_value = "15m")]
+    pub(crate) timeout: String,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+}
+
+/// `muster hosts failover`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsFailover {
+    /// Offline hosts whose stateless replicas should start elsewhere now
+    #[arg(value_name = "HOST", add = names(Noun::Host))]
+    pub(crate) hosts: Vec<String>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts fence`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsFence {
+    /// Host name or ID
+    #[arg(add = names(Noun::Host))]
+    pub(crate) host: String,
+    /// Only move this project's replicas
+    #[arg(long, short, add = names(Noun::Project))]
+    pub(crate) project: Option<String>,
+    /// Also move services that have data, onto new, empty volumes; the old data stays on the host
+    #[arg(long)]
+    pub(crate) empty_volumes: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster hosts upgrade`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostsUpgrade {
+    /// Hosts to upgrade, in order [default: all]
+    #[arg(value_name = "HOST", add = names(Noun::Host))]
+    pub(crate) hosts: Vec<String>,
+    /// The muster binary to install, with its signature in FILE.minisig (repeatable: one per architecture)
+    #[arg(long, short, value_name = "FILE", required = true)]
+    pub(crate) binary: Vec<PathBuf>,
+    /// Architecture of a binary whose header does not tell, as printed by `uname -m`
+    #[arg(long, value_name = "ARCH")]
+    pub(crate) arch: Option<String>,
+    /// Maximum number of hosts in one wave
+    #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) batch_size: u32,
+    /// Time a new agent has to connect before its host rolls back (10s to 1h)
+    #[arg(long, value_name = "DURATION", default_value = "120s")]
+    pub(crate) connect_timeout: String,
+    /// Do not wait for the upgrade to finish
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// What to do with upgrades. `muster hosts upgrade` starts one.
+#[derive(Debug, Subcommand)]
+pub(crate) enum HostUpgradesVerb {
+    /// List the last 20 upgrades
+    List(HostTokensList),
+    /// Show an upgrade with each host's progress
+    Show(HostUpgradeArgs),
+    /// Cancel an upgrade; hosts that have started will finish
+    Cancel(HostUpgradeArgs),
+}
+
+/// `muster hosts upgrades show` and `cancel`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct HostUpgradeArgs {
+    /// Upgrade number, as shown by the list command
+    pub(crate) id: u64,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// A minisign public key, given as its text or as the path of a `minisign.pub` file.
+pub fn public_key(key_or_file: &str) -> Result<String, &'static str> {
+    let file = std::path::Path::new(key_or_file).is_file().then(|| std::fs::read_to_string(key_or_file).ok());
+    let text = file.flatten().unwrap_or_else(|| key_or_file.to_owned());
+    let key = host_proto::upgrade::public_keys(&text).next();
+    key.ok_or(
+        "not a minisign public key; pass the key that starts with RW, or the path of a minisign.pub file",
+    )
+}

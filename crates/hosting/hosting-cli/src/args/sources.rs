@@ -1,0 +1,119 @@
+//! The flags of `muster sources`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cli_base::args::{Connection, Consent, Output};
+
+use super::deploy::DeployWaitArgs;
+
+/// `muster sources`.
+#[derive(Debug, Args)]
+pub struct SourcesArgs {
+    #[command(subcommand)]
+    pub(crate) verb: SourcesVerb,
+}
+
+/// What to do with Git sources.
+#[derive(Debug, Subcommand)]
+pub(crate) enum SourcesVerb {
+    /// List Git sources and their latest commits
+    List {
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Show a source, with why it failed or what needs approval
+    Show(NamedSource),
+    /// Deploy from a Git repository from now on, or replace a source's settings
+    Set(Box<SourcesSet>),
+    /// Apply the tip of the branch now, even if it was applied or failed before
+    Sync {
+        #[command(flatten)]
+        source: NamedSource,
+        #[command(flatten)]
+        attending: DeployWaitArgs,
+    },
+    /// Approve a commit that deletes something or needs new host access
+    Approve {
+        #[command(flatten)]
+        source: NamedSource,
+        /// Approve only this commit; at least 7 digits
+        #[arg(long, value_name = "ID")]
+        commit: Option<String>,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        attending: DeployWaitArgs,
+    },
+    /// Stop following a repository; what it deployed keeps running
+    Rm {
+        /// Source name
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        connection: Connection,
+    },
+}
+
+/// A command about one source.
+#[derive(Debug, Args)]
+pub(crate) struct NamedSource {
+    /// Source name
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster sources set`.
+#[derive(Debug, Args)]
+pub(crate) struct SourcesSet {
+    #[command(flatten)]
+    pub(crate) source: NamedSource,
+    /// Repository: https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH
+    #[arg(value_name = "URL")]
+    pub(crate) repository: String,
+    /// Branch to follow
+    #[arg(long, value_name = "NAME", default_value = "main")]
+    pub(crate) branch: String,
+    /// Directory in the repository [default: its root]
+    #[arg(long, value_name = "DIRECTORY")]
+    pub(crate) path: Option<String>,
+    /// The directory holds agent configurations, listed in muster.yaml, instead of a Compose project
+    #[arg(long, conflicts_with_all = ["project", "files", "profile"])]
+    pub(crate) configs: bool,
+    /// Project to deploy [default: the source's name]
+    #[arg(long, short = 'p', value_name = "NAME")]
+    pub(crate) project: Option<String>,
+    /// Compose file, relative to --path (repeatable) [default: as for muster deploy]
+    #[arg(long = "file", short = 'f', value_name = "FILE")]
+    pub(crate) files: Vec<String>,
+    /// Enable a Compose profile (repeatable)
+    #[arg(long, value_name = "NAME")]
+    pub(crate) profile: Vec<String>,
+    /// How often to look for a new commit, or off to rely on the push hook
+    #[arg(long, value_name = "DURATION", default_value = "60s")]
+    pub(crate) poll: String,
+    /// File with an access token for HTTPS, or - for standard input [default: keep the current one]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) git_token_file: Option<PathBuf>,
+    /// User name that goes with the token [default: git]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) git_user: Option<String>,
+    /// CA certificates of the Git server, in PEM
+    #[arg(long, value_name = "FILE")]
+    pub(crate) git_ca: Option<PathBuf>,
+    /// Private deploy key for SSH, without a passphrase [default: keep the current one]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) ssh_key: Option<PathBuf>,
+    /// Host keys of the SSH server, as ssh-keyscan prints them; required for SSH
+    #[arg(long, value_name = "FILE")]
+    pub(crate) known_hosts: Option<PathBuf>,
+    /// Replace the secret of the push hook
+    #[arg(long)]
+    pub(crate) new_hook_secret: bool,
+}

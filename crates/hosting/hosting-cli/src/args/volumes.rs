@@ -1,0 +1,225 @@
+//! The command line of `muster volumes`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use cli_base::args::{Connection, Consent, Output};
+
+use crate::complete::{Noun, names};
+
+/// `muster volumes`.
+#[derive(Debug, Args)]
+pub struct VolumesArgs {
+    #[command(subcommand)]
+    pub(crate) verb: VolumesVerb,
+}
+
+/// What to do with volumes.
+#[derive(Debug, Subcommand)]
+pub(crate) enum VolumesVerb {
+    /// List volumes with their schedule and last backup
+    List {
+        /// Only this project
+        #[arg(add = names(Noun::Project))]
+        project: Option<String>,
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Back up a volume, and wait until the backup is verified at its target
+    Backup {
+        /// PROJECT/VOLUME, by the volume's name or ID
+        volume: String,
+        #[command(flatten)]
+        how: BackupModeArgs,
+        #[command(flatten)]
+        wait: Wait,
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// List backups
+    Backups {
+        /// PROJECT or PROJECT/VOLUME
+        #[arg(add = names(Noun::Project))]
+        of: Option<String>,
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Restore backups into new volumes and switch their services to them; the old volumes are kept
+    Restore(VolumesRestore),
+    /// Set a volume's backup schedule and retention
+    Schedule(VolumesSchedule),
+    /// Remove a volume's backup schedule; its backups are kept
+    Unschedule {
+        /// PROJECT/VOLUME
+        volume: String,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Delete a backup, or an unused or replaced volume with its data
+    Rm {
+        /// A backup ID (bak_...) or a volume ID (vol_...)
+        id: String,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Manage where backups are stored
+    Targets {
+        #[command(subcommand)]
+        verb: TargetsVerb,
+    },
+    /// Print the age identity that decrypts backups without Muster; keep it away from this server
+    ExportKey {
+        #[command(flatten)]
+        connection: Connection,
+    },
+}
+
+/// How and where to back up.
+#[derive(Debug, Args)]
+pub(crate) struct BackupModeArgs {
+    /// Where to store the backup [default: the schedule's target, or server]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) target: Option<String>,
+    /// Stop the volume's containers meanwhile, copy it live, or run a dump command [default: the schedule's mode, or stop]
+    #[arg(long, value_parser = ["stop", "live", "dump"])]
+    pub(crate) mode: Option<String>,
+    /// Shell command that writes a dump to standard output, in the service's container; implies --mode dump
+    #[arg(long, value_name = "COMMAND", requires = "restore_command")]
+    pub(crate) dump_command: Option<String>,
+    /// Shell command that loads the dump from standard input
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) restore_command: Option<String>,
+    /// Service that runs these commands [default: the only one that mounts the volume]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) service: Option<String>,
+}
+
+/// How long to wait.
+#[derive(Debug, Args)]
+pub(crate) struct Wait {
+    /// Return once it has started
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+    /// Maximum time to wait (90s, 15m, 12h); the work continues afterwards
+    #[arg(long, value_name = "DURATION", default_value = "24h")]
+    pub(crate) timeout: String,
+}
+
+/// `muster volumes restore`.
+#[derive(Debug, Args)]
+pub(crate) struct VolumesRestore {
+    /// Backup IDs, or PROJECT/VOLUME for that volume's latest backup
+    #[arg(required = true, value_name = "BACKUP")]
+    pub(crate) backups: Vec<String>,
+    /// Host to restore on [default: the volume's host if it is online, else any eligible host]
+    #[arg(long, value_name = "NAME", add = names(Noun::Host))]
+    pub(crate) host: Option<String>,
+    /// Project to restore into [default: the one that was backed up]
+    #[arg(long, value_name = "NAME", add = names(Noun::Project))]
+    pub(crate) project: Option<String>,
+    /// If a service moves to another host, start it with empty copies of its other volumes
+    #[arg(long)]
+    pub(crate) empty_volumes: bool,
+    /// Shell command that loads a dump [default: the one saved with the backup]
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) restore_command: Option<String>,
+    #[command(flatten)]
+    pub(crate) wait: Wait,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+    #[command(flatten)]
+    pub(crate) output: Output,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// `muster volumes schedule`.
+#[derive(Debug, Args)]
+pub(crate) struct VolumesSchedule {
+    /// PROJECT/VOLUME
+    pub(crate) volume: String,
+    /// Cron expression, such as "0 3 * * *" or @daily
+    pub(crate) cron: String,
+    /// IANA time zone, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    pub(crate) time_zone: Option<String>,
+    /// Keep the last N backups [default: 7, if no --keep flag is given]
+    #[arg(long, value_name = "N")]
+    pub(crate) keep_last: Option<u32>,
+    /// Keep the last backup of each of N days
+    #[arg(long, value_name = "N")]
+    pub(crate) keep_daily: Option<u32>,
+    /// Keep the last backup of each of N weeks
+    #[arg(long, value_name = "N")]
+    pub(crate) keep_weekly: Option<u32>,
+    /// Keep the last backup of each of N months
+    #[arg(long, value_name = "N")]
+    pub(crate) keep_monthly: Option<u32>,
+    #[command(flatten)]
+    pub(crate) how: BackupModeArgs,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+/// What to do with backup targets.
+#[derive(Debug, Subcommand)]
+pub(crate) enum TargetsVerb {
+    /// List backup targets
+    List {
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Add or change an S3 target; the secret key is read from a prompt or standard input
+    Set(TargetsSet),
+    /// Find unlisted backups at a target, and listed ones whose files are gone
+    Scan {
+        /// Target name
+        name: String,
+        #[command(flatten)]
+        output: Output,
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Remove a target that no backup or schedule uses
+    Rm {
+        /// Target name
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+        #[command(flatten)]
+        connection: Connection,
+    },
+}
+
+/// `muster volumes targets set`.
+#[derive(Debug, Args)]
+pub(crate) struct TargetsSet {
+    /// Target name
+    pub(crate) name: String,
+    /// s3://BUCKET or s3://BUCKET/PREFIX
+    pub(crate) location: String,
+    /// Access key ID
+    #[arg(long, value_name = "ID")]
+    pub(crate) access_key_id: String,
+    /// URL of an S3-compatible service [default: AWS]
+    #[arg(long, value_name = "URL")]
+    pub(crate) endpoint: Option<String>,
+    /// Region [default: us-east-1]
+    #[arg(long)]
+    pub(crate) region: Option<String>,
+    /// CA certificate to trust for the endpoint, in PEM
+    #[arg(long, value_name = "FILE")]
+    pub(crate) endpoint_ca: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}

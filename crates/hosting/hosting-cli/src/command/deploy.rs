@@ -1,0 +1,245 @@
+//! `muster deploy`, `adopt` and `diff`: plan and deploy Compose files.
+
+use std::path::Path;
+
+use api_base::ClientError;
+use bundle::Blobs;
+use cli_base::args::{Consent, Format, Global};
+use cli_base::consent::confirm_changes_as;
+use cli_base::failure::{Failure, Kind};
+use cli_base::output;
+use cli_base::output::sanitize;
+use cli_base::runtime::runtime;
+use hosting_api::Client;
+use hosting_api::adoption::Adopt;
+use hosting_api::services::{Deploy, Plan};
+
+use super::{builds, deployments, limit, timeout, uploads};
+use crate::args::deploy::{AdoptArgs, ComposeArgs, DeployArgs, DeployWaitArgs, DiffArgs};
+use crate::client;
+
+/// Deploys Compose files.
+pub fn deploy(args: DeployArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(deploy_files(args, None, global))
+}
+
+/// Deploys Compose files in place of the containers that Docker Compose runs from them.
+pub fn adopt(args: AdoptArgs, global: &Global) -> Result<(), Failure> {
+    let AdoptArgs { host, compose_project, directory, mut deploy } = args;
+    deploy.compose.project.get_or_insert_with(|| compose_project.clone());
+    let adopt = Adopt { host, project: compose_project, directory };
+    runtime()?.block_on(deploy_files(deploy, Some(adopt), global))
+}
+
+/// Shows the plan for Compose files.
+pub fn diff(args: DiffArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(plan_files(&args, global))
+}
+
+async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -> Result<(), Failure> {
+    timeout(&args.attending)?;
+    let client = client(&args.connection, global)?;
+    let (project, mut deploy, blobs) = request(&client, &args.compose, adopt).await?;
+    deploy.message = args.message.unwrap_or_default();
+    plan_and_deploy(&client, &project, (deploy, blobs), args.consent, &args.attending, args.output.format)
+        .await
+}
+
+/// Plans a request, asks for confirmation, uploads and builds what it needs, and follows its deployment.
+pub(super) async fn plan_and_deploy(
+    client: &Client,
+    project: &str,
+    (mut deploy, blobs): (Deploy, Blobs),
+    consent: Consent,
+    wait_args: &DeployWaitArgs,
+    format: Format,
+) -> Result<(), Failure> {
+    let (mut limit, timeout) = (limit(wait_args)?, timeout(wait_args)?);
+    let plan = fetch_plan(client, project, &deploy).await?;
+    if !plan.refusals.is_empty() {
+        if consent.dry_run {
+            show(format, &plan)?;
+        }
+        return Err(refusal_failure(&plan));
+    }
+    if plan.services.iter().all(|service| service.change == "unchanged") && !consent.dry_run {
+        require_working(client, project).await?;
+    }
+    if !confirm_changes_as(consent, format, &plan, &text(&plan))? {
+        return Ok(());
+    }
+    if consent.yes {
+        plan.destructive.iter().for_each(|line| output::note(&format!("! {}", sanitize(line))));
+    }
+    let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
+    if !is_unchanged {
+        uploads::send(client, blobs).await?;
+    }
+    if (deploy.build.is_some() || deploy.redeploy.is_some()) && !is_unchanged {
+        let build_started = std::time::Instant::now();
+        builds::build_images(client, project, &mut deploy, timeout).await?;
+        limit = limit.map(|limit| timeout.map_or(limit, |it| it.saturating_sub(build_started.elapsed())));
+    }
+    if deploy.adopt.is_some() {
+        output::note(&format!(
+            "After the adoption, deploy with: muster deploy --project {}",
+            sanitize(project)
+        ));
+    }
+    let started = client.deploy(project, &deploy).await.map_err(server_failure)?;
+    let unchanged_message = format!("project/{} is up to date: nothing to do", sanitize(project));
+    deployments::finish(client, format, started, &unchanged_message, limit).await
+}
+
+async fn plan_files(args: &DiffArgs, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let (project, deploy, _) = request(&client, &args.compose, None).await?;
+    let plan = fetch_plan(&client, &project, &deploy).await?;
+    show(args.output.format, &plan)?;
+    if plan.refusals.is_empty() { Ok(()) } else { Err(refusal_failure(&plan)) }
+}
+
+/// The project's name, the request, and the blobs that it refers to.
+async fn request(
+    client: &Client,
+    args: &ComposeArgs,
+    adopt: Option<Adopt>,
+) -> Result<(String, Deploy, Blobs), Failure> {
+    let ComposeArgs { files, project, env_file, profile, no_upload, build, no_build, .. } = args.clone();
+    let options = bundle::Options { files, project, env_file, profile, no_upload, build, no_build };
+    let origin = bundle::Origin::Local(|text| output::warning(&sanitize(text)));
+    let opened = bundle::Project::open(&origin, Path::new("."), &options).map_err(bundle_failure)?;
+    // A new project and an older server have none. Any other error recurs with the plan, after those in the files.
+    let stored = match opened.name() {
+        Some(name) => client.project_variables(&name).await.unwrap_or_default().items,
+        None => Vec::new(),
+    };
+    let sources = opened
+        .read(stored.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())
+        .map_err(bundle_failure)?;
+    let project = sources.project.clone();
+    // Absent for a new project, and on a server that predates adoption.
+    let adoption = match sources.binds.is_empty() || adopt.is_some() {
+        true => None,
+        false => super::optional(client.adoption(&project).await)?,
+    };
+    let in_place = match &adoption {
+        _ if adopt.is_some() => sources.binds.iter().cloned().collect(),
+        Some(adoption) => sources.in_place(&adoption.paths),
+        None => Vec::new(),
+    };
+    if let Some(host) = adoption.as_ref().and_then(|it| it.host.as_ref()).filter(|_| !in_place.is_empty()) {
+        output::note(&sanitize(&format!(
+            "Not uploaded, because {host} uses them in place: {}",
+            in_place.join(", ")
+        )));
+    }
+    let (mut request, blobs) = sources.pack(&origin, &options, &in_place).map_err(bundle_failure)?;
+    if adoption.is_none() {
+        request.upload_files.clear();
+    }
+    request.adopt = adopt;
+    request.force = args.force;
+    request.allow_host_access = args.allow_host_access;
+    if let Some(inputs) = &mut request.build {
+        inputs.no_cache = args.no_cache;
+        inputs.pull = args.pull;
+    }
+    Ok((project, request, blobs))
+}
+
+/// Problems in the Compose files go to standard error, as compilers write them.
+pub(super) fn bundle_failure(error: bundle::Error) -> Failure {
+    if !error.problems.is_empty() {
+        error.problems.iter().for_each(|problem| output::note(&sanitize(&problem.to_string())));
+        return compose_failure(
+            error.problems.iter().filter(|it| it.severity == compose::Severity::Error).count(),
+        );
+    }
+    let kind = match error.kind {
+        bundle::Kind::Usage => Kind::Usage,
+        bundle::Kind::NotFound => Kind::NotFound,
+        bundle::Kind::Failed => Kind::Failed,
+        bundle::Kind::Content => Kind::Content,
+    };
+    error
+        .hint
+        .iter()
+        .fold(Failure::new(kind, sanitize(&error.message)), |failure, hint| failure.hint(sanitize(hint)))
+}
+
+/// The failure to return once the problems have been printed.
+fn compose_failure(count: usize) -> Failure {
+    let errors = super::pluralize(count, "error", "errors");
+    Failure::new(Kind::Content, format!("the Compose files have {errors}: nothing was changed"))
+}
+
+/// Fails if a service is down, so that deploying unchanged files does not report success.
+async fn require_working(client: &Client, project: &str) -> Result<(), Failure> {
+    let services = client.project(project).await?.services;
+    let down = services.iter().filter(|it| matches!(it.state.as_str(), "failed" | "stranded"));
+    let down: Vec<String> = down.map(|it| format!("{} is {}", it.name, it.state)).collect();
+    if down.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        Kind::Conflict,
+        sanitize(&format!("project/{project} is unchanged, but {}", down.join(", "))),
+    )
+    .hint(sanitize(&format!("See why with muster projects show {project}. --force replaces the replicas."))))
+}
+
+/// Fetches the server's plan and prints its warnings.
+async fn fetch_plan(client: &Client, project: &str, deploy: &Deploy) -> Result<Plan, Failure> {
+    let plan = client.deploy_plan(project, deploy).await.map_err(server_failure)?;
+    plan.warnings.iter().for_each(|warning| {
+        // Warnings with a file location already contain the word "warning".
+        match warning.contains(": warning: ") {
+            true => output::note(&sanitize(warning)),
+            false => output::warning(&sanitize(warning)),
+        }
+    });
+    Ok(plan)
+}
+
+fn show(format: Format, plan: &Plan) -> Result<(), Failure> {
+    // A request that is rejected outright has no plan to show.
+    if format == Format::Table && plan.text.is_empty() && !plan.refusals.is_empty() {
+        return Ok(());
+    }
+    let changed = plan.services.iter().filter(|service| service.change != "unchanged");
+    output::value(format, plan, || text(plan), || changed.map(|service| service.name.clone()).collect())
+}
+
+fn text(plan: &Plan) -> String {
+    let is_unchanged = plan.services.iter().all(|service| service.change == "unchanged");
+    if is_unchanged && plan.refusals.is_empty() {
+        return format!("project/{} is up to date: nothing to do", sanitize(&plan.project));
+    }
+    let head = format!("project/{}:", sanitize(&plan.project));
+    let lines = plan.text.iter().map(|line| format!("  {}", sanitize(line)));
+    std::iter::once(head).chain(lines).collect::<Vec<_>>().join("\n")
+}
+
+fn refusal_failure(plan: &Plan) -> Failure {
+    let reasons: Vec<_> = plan
+        .refusals
+        .iter()
+        .map(|reason| reason.lines().map(sanitize).collect::<Vec<_>>().join("\n"))
+        .collect();
+    Failure::new(
+        Kind::Conflict,
+        format!("{} cannot be deployed: {}", sanitize(&plan.project), reasons.join("; ")),
+    )
+}
+
+/// Prints the server's problems with files that passed local validation, which happens when the versions differ.
+fn server_failure(error: ClientError) -> Failure {
+    match &error {
+        ClientError::Problem(problem) if !problem.problems.is_empty() => {
+            problem.problems.iter().for_each(|one| output::note(&output::problem(one)));
+            compose_failure(problem.problems.iter().filter(|one| one.severity == "error").count())
+        }
+        _ => error.into(),
+    }
+}

@@ -1,0 +1,129 @@
+//! `muster domains`.
+
+pub(super) mod rules;
+
+use cli_base::args::{Consent, Global};
+use cli_base::consent::confirm_changes;
+use cli_base::failure::{Failure, Kind};
+use cli_base::input::duration;
+use cli_base::output;
+use cli_base::output::sanitize;
+use cli_base::runtime::runtime;
+use hosting_api::Client;
+use hosting_api::ingress::{Domain, NewDomain, NewDomainWithRules};
+
+use super::{or_dash, split_project_name};
+use crate::args::ingress::{DomainsAdd, DomainsArgs, DomainsVerb, Listing};
+use crate::client;
+
+pub fn domains(args: DomainsArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(async {
+        match args.verb {
+            DomainsVerb::List(args) => list(&args, global).await,
+            DomainsVerb::Add(args) => add(*args, global).await,
+            DomainsVerb::Rules(verb) => rules::run(verb, global).await,
+            DomainsVerb::Rm { domain, consent, connection } => {
+                remove(&client(&connection, global)?, &domain, consent).await
+            }
+            DomainsVerb::Retry { domain, connection } => {
+                client(&connection, global)?.retry_domain(&domain).await?;
+                output::line("Ordering the certificate; see `muster domains list` for the result.")
+            }
+        }
+    })
+}
+
+async fn list(args: &Listing, global: &Global) -> Result<(), Failure> {
+    let list = client(&args.connection, global)?.domains().await?;
+    output::value(
+        args.output.format,
+        &list,
+        || table(&list.items),
+        || list.items.iter().map(Domain::id).collect(),
+    )
+}
+
+fn table(domains: &[Domain]) -> String {
+    if domains.is_empty() {
+        return "No domains yet. Add one: muster domains add NAME PROJECT/SERVICE".to_owned();
+    }
+    let row = |it: &Domain| {
+        vec![
+            sanitize(&it.url),
+            sanitize(&format!("{}/{}:{}", it.project, it.service, it.port)),
+            it.backends.to_string(),
+            sanitize(&it.source),
+            sanitize(&it.certificate_state),
+            or_dash(it.certificate.as_ref().and_then(|it| it.not_after.get(..10))),
+        ]
+    };
+    let mut text = output::table(
+        &["url", "service", "backends", "source", "certificate", "expires"],
+        domains.iter().map(row),
+    );
+    for domain in domains {
+        let Some(error) = &domain.error else { continue };
+        let retry = domain.retry_at.as_ref().map(|at| format!(". Next attempt: {at}")).unwrap_or_default();
+        text += "\n\n";
+        text += &sanitize(&format!("{}: {error}{retry}", domain.id()));
+    }
+    text
+}
+
+async fn add(args: DomainsAdd, global: &Global) -> Result<(), Failure> {
+    let (project, service) = split_project_name(&args.service, "service")?;
+    let domain = hosting_model::service::domain::parse(&args.domain).map_err(Failure::usage)?;
+    let new = NewDomain {
+        name: domain.name.clone(),
+        project: project.to_owned(),
+        service: service.to_owned(),
+        path: Some(domain.path.clone()),
+        port: args.port,
+        https: Some(!args.no_https),
+        protocol: Some(args.protocol),
+        strip_path: Some(args.strip_path),
+        timeout_ms: Some(duration("timeout", &args.timeout)?.as_millis().try_into().unwrap_or(u64::MAX)),
+        max_body_bytes: Some(args.max_body_size),
+    };
+    let client = client(&args.listing.connection, global)?;
+    let hosts = match client.ingress().await {
+        // A role with a scope does not see the ingress hosts.
+        Err(error) if error.status() == Some(403) => Vec::new(),
+        ingress => ingress?.hosts,
+    };
+    let addresses: Vec<_> = hosts.into_iter().flat_map(|it| it.addresses).collect();
+    let added = match rules::change(args.rules, &client, &domain).await? {
+        Some(rules) => client.add_domain_with_rules(&NewDomainWithRules { domain: new, rules }).await?,
+        None => client.add_domain(&new).await?,
+    };
+    let rules = rules::table_for_name(&client, &added.name).await;
+    let text = || {
+        let hint = format!(
+            "Point the DNS records of {} to: {}",
+            added.name,
+            if addresses.is_empty() { "the ingress hosts".to_owned() } else { addresses.join(", ") }
+        );
+        format!("{}{rules}\n\n{}", table(std::slice::from_ref(&added)), sanitize(&hint))
+    };
+    output::value(args.listing.output.format, &added, text, || vec![added.id()])
+}
+
+async fn remove(client: &Client, text: &str, consent: Consent) -> Result<(), Failure> {
+    let id = hosting_model::service::domain::parse(text).map_err(Failure::usage)?.to_string();
+    let found = client.domains().await?.items.into_iter().find(|it| it.id() == id);
+    let domain = found.ok_or_else(|| {
+        Failure::new(Kind::NotFound, format!("domain {id:?} not found; see `muster domains list`"))
+    })?;
+    if confirm_changes(
+        consent,
+        &sanitize(&format!("Stop routing {id} to {}/{}.", domain.project, domain.service)),
+    )? {
+        client.remove_domain(&domain.name, &domain.path).await?;
+        output::line(&format!("domain/{id} removed"))?;
+        let remaining_rules = rules::table_for_name(client, &domain.name).await;
+        if !remaining_rules.is_empty() {
+            output::line(&format!("These rules stay until `muster domains rules rm`:{remaining_rules}"))?;
+        }
+    }
+    Ok(())
+}

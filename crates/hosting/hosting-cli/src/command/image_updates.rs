@@ -1,0 +1,69 @@
+//! `muster images check` and `update`.
+
+use cli_base::args::Format;
+use cli_base::consent::confirm_changes;
+use cli_base::failure::{Failure, Kind};
+use cli_base::output;
+use cli_base::output::sanitize;
+use hosting_api::Client;
+use hosting_api::services::image_updates::{ImageUpdate, UpdateImages};
+
+use super::{deployments, limit, or_dash};
+use crate::args::images::ImagesUpdate;
+
+pub(super) async fn check(client: &Client, project: &str, format: Format) -> Result<(), Failure> {
+    let list = client.check_images(project).await?;
+    let outdated = list.items.iter().filter(|it| it.available.is_some());
+    output::value(
+        format,
+        &list,
+        || table(&list.items),
+        || outdated.map(|it| format!("{project}/{}", it.service)).collect(),
+    )?;
+    require_checked(&list.items)
+}
+
+pub(super) async fn update(client: &Client, args: &ImagesUpdate) -> Result<(), Failure> {
+    let (project, service) =
+        args.target.split_once('/').map_or((args.target.as_str(), None), |(a, b)| (a, Some(b)));
+    let (limit, mut items) = (limit(&args.attending)?, client.check_images(project).await?.items);
+    items.retain(|it| service.is_none_or(|name| name == it.service));
+    if items.is_empty() {
+        return Err(Failure::new(
+            Kind::NotFound,
+            format!("{} is not running; see muster services list", sanitize(&args.target)),
+        ));
+    }
+    require_checked(&items)?;
+    let mut update = UpdateImages::default();
+    update.digests.extend(items.iter().filter_map(|it| Some((it.service.clone(), it.available.clone()?))));
+    let count = output::pluralize(update.digests.len(), "service", "services");
+    if !update.digests.is_empty()
+        && !confirm_changes(args.consent, &format!("{}\n\nUpdate {count}.", table(&items)))?
+    {
+        return Ok(());
+    }
+    let started = client.update_images(project, &update).await?;
+    deployments::finish(client, args.output.format, started, "no image update is available", limit).await
+}
+
+fn require_checked(items: &[ImageUpdate]) -> Result<(), Failure> {
+    let failed =
+        items.iter().find_map(|it| Some(format!("cannot check {}: {}", it.image, it.error.as_ref()?)));
+    failed.map_or(Ok(()), |text| Err(Failure::new(Kind::Failed, sanitize(&text))))
+}
+
+fn table(items: &[ImageUpdate]) -> String {
+    let digest = |it: &Option<String>| format!("{:.19}", or_dash(it.as_deref()));
+    let rows = items.iter().map(|it| {
+        vec![
+            sanitize(&it.service),
+            sanitize(&it.image),
+            sanitize(&it.action),
+            sanitize(&it.state),
+            digest(&it.running),
+            digest(&it.available),
+        ]
+    });
+    output::table(&["service", "image", "action", "state", "running", "available"], rows)
+}

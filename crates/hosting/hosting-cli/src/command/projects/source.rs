@@ -1,0 +1,162 @@
+//! `muster projects export|variables|redeploy`: the stored source of a project.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Component, Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use cli_base::args::Global;
+use cli_base::failure::{Failure, Kind};
+use cli_base::output;
+use cli_base::output::sanitize;
+use hosting_api::services::Deploy;
+use hosting_api::services::source::{ChangeVariables, ProjectSource, Redeploy};
+
+use crate::args::deploy::{ProjectsExport, ProjectsRedeploy, ProjectsVariables, VariableArgs};
+use crate::client;
+use crate::command::deploy::plan_and_deploy;
+
+pub(super) async fn export(args: &ProjectsExport, global: &Global) -> Result<(), Failure> {
+    let client = client(&args.connection, global)?;
+    let source = client.project_source(&args.project, args.deployment.as_deref()).await?;
+    if !source.complete {
+        output::warning("an older version deployed this project and kept only its Compose files");
+    }
+    if !source.omitted.is_empty() {
+        output::note(&sanitize(&format!("Not exported: {}", source.omitted.join(", "))));
+    }
+    let Some(directory) = &args.directory else {
+        let text = || {
+            let texts: Vec<_> = source.files.iter().map(|it| it.text.trim_end()).collect();
+            let shown = |line: &str| line.split('\t').map(sanitize).collect::<Vec<_>>().join("\t");
+            texts.join("\n---\n").lines().map(shown).collect::<Vec<_>>().join("\n")
+        };
+        let names = || source.files.iter().map(|it| it.name.clone()).collect();
+        return output::value(args.output.format, &source, text, names);
+    };
+    let failed = |error: io::Error| {
+        Failure::new(Kind::Failed, sanitize(&format!("cannot write to {}: {error}", directory.display())))
+    };
+    fs::create_dir_all(directory).map_err(failed)?;
+    if fs::read_dir(directory).map_err(failed)?.next().is_some() {
+        let text = sanitize(&format!("{} is not empty, so nothing was written", directory.display()));
+        return Err(Failure::new(Kind::Conflict, text));
+    }
+    let (files, command) = layout(&source);
+    for (name, content) in &files {
+        let path = directory.join(name);
+        fs::create_dir_all(path.parent().unwrap_or(directory)).map_err(failed)?;
+        let file = fs::File::options().write(true).create_new(true).mode(0o600).open(path);
+        file.and_then(|mut it| it.write_all(content)).map_err(failed)?;
+    }
+    let count = output::pluralize(files.len(), "file", "files");
+    output::line(&sanitize(&format!(
+        "Wrote {count} to {}. Deploy from there with: {command}",
+        directory.display()
+    )))
+}
+
+/// The files to write by relative path, and the command that deploys them.
+fn layout(source: &ProjectSource) -> (BTreeMap<PathBuf, Vec<u8>>, String) {
+    let (mut files, mut command) = (BTreeMap::new(), format!("muster deploy -p {}", source.project));
+    let texts = source.env_files.iter().map(|(path, text)| (path, text.clone().into_bytes()));
+    let configs = source.config_files.iter().filter_map(|(path, it)| Some((path, STANDARD.decode(it).ok()?)));
+    for (path, content) in texts.chain(configs) {
+        let parts = || Path::new(path).components().filter(|it| *it != Component::CurDir);
+        if parts().all(|it| matches!(it, Component::Normal(_))) && !path.starts_with('~') {
+            files.insert(parts().collect(), content);
+        } else {
+            output::warning(&sanitize(&format!(
+                "{path} is outside the project directory; see --output json for it"
+            )));
+        }
+    }
+    let mut add = |name: &str, content: Vec<u8>| {
+        let names = (1..usize::MAX).map(|n| if n == 1 { name.to_owned() } else { format!("{n}-{name}") });
+        let name = names.into_iter().find(|it| !files.contains_key(Path::new(it))).unwrap_or_default();
+        files.insert(PathBuf::from(&name), content);
+        name
+    };
+    for file in &source.files {
+        let name = Path::new(&file.name).file_name().and_then(|it| it.to_str()).filter(|it| *it != "stdin");
+        command =
+            format!("{command} -f {}", add(name.unwrap_or("compose.yaml"), file.text.clone().into_bytes()));
+    }
+    if !source.variables.is_empty() {
+        let lines: Vec<_> = source.variables.iter().map(|(name, value)| assignment(name, value)).collect();
+        command = format!("{command} --env-file {}", add(".env", lines.concat().into_bytes()));
+    }
+    for profile in &source.profiles {
+        command = format!("{command} --profile '{profile}'");
+    }
+    (files, command)
+}
+
+/// A line of an env file that gives exactly this value.
+fn assignment(name: &str, value: &str) -> String {
+    let escapes = [("\\", "\\\\"), ("\"", "\\\""), ("$", "\\$"), ("\n", "\\n"), ("\r", "\\r")];
+    format!(
+        "{name}=\"{}\"\n",
+        escapes.iter().fold(value.to_owned(), |text, (from, to)| text.replace(from, to))
+    )
+}
+
+fn changes(args: &VariableArgs) -> Result<BTreeMap<String, Option<String>>, Failure> {
+    let mut all: BTreeMap<_, _> = args.unset.iter().map(|name| (name.clone(), None)).collect();
+    for text in &args.set {
+        let (name, value) = match text.split_once('=') {
+            Some((name, value)) => (name, value.to_owned()),
+            None => {
+                let unset = || {
+                    Failure::usage(sanitize(&format!("--set {text}: not in the environment; use NAME=VALUE")))
+                };
+                (text.as_str(), std::env::var(text).map_err(|_| unset())?)
+            }
+        };
+        if all.insert(name.to_owned(), Some(value)).is_some() {
+            return Err(Failure::usage(sanitize(&format!("the variable {name} is given twice"))));
+        }
+    }
+    Ok(all)
+}
+
+pub(super) async fn variables(args: &ProjectsVariables, global: &Global) -> Result<(), Failure> {
+    let (mut change, project) = (ChangeVariables::default(), sanitize(&args.project));
+    change.variables = changes(&args.changes)?;
+    let client = client(&args.connection, global)?;
+    if !change.variables.is_empty() {
+        client.change_project_variables(&args.project, &change).await?;
+        output::note(&format!("Saved. Apply the change with: muster projects redeploy {project}"));
+    }
+    let mut list = client.project_variables(&args.project).await?;
+    list.items.iter_mut().filter(|_| !args.show_values).for_each(|it| it.value = None);
+    let table = || {
+        if list.items.is_empty() {
+            return format!(
+                "{project} has no variables. Set one: muster projects variables {project} --set NAME=VALUE"
+            );
+        }
+        let rows = list.items.iter().map(|it| {
+            let value = it.value.as_deref().map_or_else(|| "(hidden)".to_owned(), sanitize);
+            vec![sanitize(&it.name), value, it.updated_at.clone(), sanitize(&it.updated_by)]
+        });
+        output::table(&["name", "value", "set", "by"], rows)
+    };
+    output::value(args.output.format, &list, table, || list.items.iter().map(|it| it.name.clone()).collect())
+}
+
+pub(super) async fn redeploy(args: ProjectsRedeploy, global: &Global) -> Result<(), Failure> {
+    let (mut request, mut redeploy) = (Deploy::default(), Redeploy::default());
+    redeploy.variables = changes(&args.changes)?;
+    redeploy.deployment = args.deployment;
+    request.redeploy = Some(redeploy);
+    request.message = args.message.unwrap_or_else(|| "redeploy".to_owned());
+
+    request.force = args.force;
+    request.allow_host_access = args.allow_host_access;
+    let (client, request) = (client(&args.connection, global)?, (request, BTreeMap::new()));
+    plan_and_deploy(&client, &args.project, request, args.consent, &args.attending, args.output.format).await
+}

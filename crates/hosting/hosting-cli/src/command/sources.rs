@@ -1,0 +1,203 @@
+//! `muster sources`: Git repositories that the server deploys from.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use cli_base::args::{Format, Global};
+use cli_base::consent::confirm_changes;
+use cli_base::failure::{Failure, Kind};
+use cli_base::input::{duration, secret_text};
+use cli_base::output;
+use cli_base::output::sanitize;
+use cli_base::runtime::runtime;
+use hosting_api::Client;
+use hosting_api::services::git::{ApproveCommit, SetSource, Source};
+use tokio::time::Instant;
+
+use super::{key_value_lines, limit, or_dash};
+use crate::args::sources::{NamedSource, SourcesArgs, SourcesSet, SourcesVerb};
+use crate::client;
+
+pub fn sources(args: SourcesArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(run(args.verb, global))
+}
+
+async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
+    match verb {
+        SourcesVerb::List { output, connection } => {
+            let list = client(&connection, global)?.sources().await?;
+            let table = || match list.items.is_empty() {
+                true => "No sources yet. Add one: muster sources set NAME URL".to_owned(),
+                false => output::table(
+                    &["name", "deploys", "branch", "state", "commit"],
+                    list.items.iter().map(row),
+                ),
+            };
+            output::value(output.format, &list, table, || {
+                list.items.iter().map(|it| it.name.clone()).collect()
+            })
+        }
+        SourcesVerb::Show(NamedSource { name, output, connection }) => {
+            show(output.format, &client(&connection, global)?.source(&name).await?)
+        }
+        SourcesVerb::Set(args) => set(*args, global).await,
+        SourcesVerb::Sync { source: NamedSource { name, output, connection }, attending } => {
+            let (limit, client) = (limit(&attending)?, client(&connection, global)?);
+            follow(&client, client.sync_source(&name).await?, output.format, limit).await
+        }
+        SourcesVerb::Approve {
+            source: NamedSource { name, output, connection },
+            commit,
+            consent,
+            attending,
+        } => {
+            let (limit, client) = (limit(&attending)?, client(&connection, global)?);
+            let (source, mut approval) = (client.source(&name).await?, ApproveCommit::default());
+            approval.commit = source.commit.clone().unwrap_or_default();
+            if source.state != "waiting"
+                || commit.is_some_and(|it| it.len() < 7 || !approval.commit.starts_with(&it))
+            {
+                let text =
+                    format!("nothing was approved: source/{name} is {} at {}", source.state, tip(&source));
+                return Err(Failure::new(Kind::Conflict, sanitize(&text)));
+            }
+            let effects: Vec<_> = source.reasons.iter().map(|it| format!("  ! {}", sanitize(it))).collect();
+            if !confirm_changes(consent, &format!("Deploy {}:\n{}", tip(&source), effects.join("\n")))? {
+                return Ok(());
+            }
+            follow(&client, client.approve_commit(&name, &approval).await?, output.format, limit).await
+        }
+        SourcesVerb::Rm { name, consent, connection } => {
+            let client = client(&connection, global)?;
+            let name = sanitize(&client.source(&name).await?.name);
+            if confirm_changes(
+                consent,
+                &format!("Remove source {name} and its credentials; what it deployed keeps running."),
+            )? {
+                client.remove_source(&name).await?;
+                output::line(&format!("source/{name} removed"))?;
+            }
+            Ok(())
+        }
+    }
+}
+
+async fn set(args: SourcesSet, global: &Global) -> Result<(), Failure> {
+    let (mut new, NamedSource { name, output, connection }) = (SetSource::default(), args.source);
+    let settings = &mut new.settings;
+    settings.url = args.repository;
+    settings.branch = args.branch;
+    settings.path = args.path.unwrap_or_default();
+    settings.project = args.project;
+    settings.files = args.files;
+    settings.profiles = args.profile;
+    settings.username = args.git_user;
+    settings.ca = read(args.git_ca)?;
+    settings.known_hosts = read(args.known_hosts)?;
+
+    if args.configs {
+        "configs".clone_into(&mut settings.kind);
+    }
+    settings.poll_seconds = match args.poll.as_str() {
+        "off" => 0,
+        text => u32::try_from(duration("poll", text)?.as_secs()).unwrap_or(u32::MAX),
+    };
+    new.token = read(args.git_token_file)?;
+    new.ssh_key = read(args.ssh_key)?;
+    new.new_hook_secret = args.new_hook_secret;
+    let saved = client(&connection, global)?.set_source(&name, &new).await?;
+    let text = || {
+        let hook = saved.secret.as_deref().map(|secret| {
+            let (url, secret) = (sanitize(&saved.source.hook_url), sanitize(secret));
+            format!("\nTo deploy on push, add this webhook to the repository. The secret is shown once.\n  URL     {url}\n  Secret  {secret}")
+        });
+        format!("source/{name} set and syncing; see muster sources show {name}{}", hook.unwrap_or_default())
+    };
+    output::value(output.format, &saved, text, || vec![name.clone()])
+}
+
+fn read(path: Option<PathBuf>) -> Result<Option<String>, Failure> {
+    let Some(path) = path else { return Ok(None) };
+    let name = sanitize(&path.display().to_string());
+    if name == "-" {
+        return secret_text(std::io::stdin(), "standard input").map(Some);
+    }
+    let file = std::fs::File::open(&path).map_err(|error| Failure::of(&error).at(&name))?;
+    secret_text(file, &name).map(Some)
+}
+
+/// Waits for the outcome of a sync. With `limit` of `None`, prints the source without waiting.
+async fn follow(
+    client: &Client,
+    mut source: Source,
+    format: Format,
+    limit: Option<Duration>,
+) -> Result<(), Failure> {
+    let Some(limit) = limit else { return show(format, &source) };
+    let started = Instant::now();
+    while matches!(source.state.as_str(), "syncing" | "deploying") && started.elapsed() < limit {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        source = client.source(&source.name).await?;
+    }
+    show(format, &source)?;
+    let name = sanitize(&source.name);
+    let failure = |kind, status: &str| Failure::new(kind, format!("source/{name} {status}"));
+    match source.state.as_str() {
+        "synced" => Ok(()),
+        "syncing" | "deploying" => Err(failure(Kind::TimedOut, "has not finished; it continues")),
+        "waiting" => {
+            Err(failure(Kind::Conflict, "needs approval").hint(format!("muster sources approve {name}")))
+        }
+        "superseded" => Err(failure(Kind::Conflict, "was superseded by another change")),
+        _ => Err(failure(Kind::Failed, "failed")),
+    }
+}
+
+fn short(commit: Option<&str>) -> String {
+    or_dash(commit.map(|it| it.get(..12).unwrap_or(it)))
+}
+
+fn tip(source: &Source) -> String {
+    format!("{} {}", short(source.commit.as_deref()), sanitize(source.subject.as_deref().unwrap_or_default()))
+}
+
+fn target(source: &Source) -> String {
+    source
+        .settings
+        .project
+        .as_ref()
+        .map_or_else(|| "configs".to_owned(), |it| format!("project/{}", sanitize(it)))
+}
+
+fn row(source: &Source) -> Vec<String> {
+    vec![
+        sanitize(&source.name),
+        target(source),
+        sanitize(&source.settings.branch),
+        sanitize(&source.state),
+        tip(source),
+    ]
+}
+
+fn show(format: Format, source: &Source) -> Result<(), Failure> {
+    let text = || {
+        let mut lines = vec![
+            ("name", sanitize(&source.name)),
+            ("repository", sanitize(&source.settings.url)),
+            ("branch", sanitize(&source.settings.branch)),
+            ("path", or_dash(Some(&source.settings.path))),
+            ("deploys", target(source)),
+            ("state", sanitize(&source.state)),
+            ("commit", tip(source)),
+            ("last synced", short(source.synced_commit.as_deref())),
+            ("last checked", or_dash(source.checked_at.as_deref())),
+            ("hook", sanitize(&source.hook_url)),
+        ];
+        lines.extend(source.deployment.iter().map(|it| ("deployment", sanitize(it))));
+        lines.extend(source.assignments.iter().map(|it| ("assignment", sanitize(it))));
+        lines.extend(source.reasons.iter().map(|it| ("reason", sanitize(it))));
+        lines.extend(source.warnings.iter().map(|it| ("warning", sanitize(it))));
+        key_value_lines(&lines)
+    };
+    output::value(format, source, text, || vec![source.name.clone()])
+}

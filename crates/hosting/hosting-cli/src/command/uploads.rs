@@ -1,0 +1,27 @@
+//! Uploads the blobs of a deploy request.
+
+use api_base::blobs::BlobList;
+use bundle::Blobs;
+use cli_base::failure::Failure;
+use cli_base::progress::ProgressDisplay;
+use hosting_api::Client;
+
+/// Uploads the blobs that the server does not have, with progress on standard error.
+pub(super) async fn send(client: &Client, mut blobs: Blobs) -> Result<(), Failure> {
+    let mut missing = Vec::new();
+    for hashes in blobs.keys().cloned().collect::<Vec<_>>().chunks(500) {
+        let response = client.missing_blobs(&BlobList { items: hashes.to_vec() }).await?;
+        missing.extend(response.items.iter().filter_map(|hash| blobs.remove_entry(hash)));
+    }
+    let total: usize = missing.iter().map(|(_, content)| content.len()).sum();
+    let (mut progress, mut sent) = (ProgressDisplay::new(), 0);
+    for (sha256, content) in missing {
+        let before = sent;
+        sent += content.len();
+        client.put_blob(&sha256, content).await?;
+        if sent * 10 / total.max(1) > before * 10 / total.max(1) {
+            progress.show(&format!("uploaded {} of {} KiB", sent.div_ceil(1024), total.div_ceil(1024)));
+        }
+    }
+    Ok(())
+}

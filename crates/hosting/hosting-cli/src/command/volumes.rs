@@ -1,0 +1,207 @@
+//! `muster volumes`: lists, schedules and deletion. [`transfers`] has backup and restore, [`targets`] the targets.
+
+mod targets;
+mod transfers;
+
+use cli_base::args::{Consent, Format, Global};
+use cli_base::consent::confirm_changes;
+use cli_base::failure::{Failure, Kind};
+use cli_base::output;
+use cli_base::output::{bytes, sanitize};
+use cli_base::runtime::runtime;
+use hosting_api::Client;
+use hosting_api::volumes::{
+    Backup, BackupMode, BackupOptions, BackupRetention, HostVolume, SetBackupSchedule,
+};
+
+use super::or_dash;
+use crate::args::volumes::{BackupModeArgs, VolumesArgs, VolumesSchedule, VolumesVerb};
+use crate::client;
+
+/// Lists, backs up and restores volumes.
+pub fn volumes(args: VolumesArgs, global: &Global) -> Result<(), Failure> {
+    runtime()?.block_on(async {
+        match args.verb {
+            VolumesVerb::List { project, output, connection } => {
+                list(&client(&connection, global)?, project.as_deref(), output.format).await
+            }
+            VolumesVerb::Backup { volume, how: method, wait, output, connection } => {
+                transfers::backup(
+                    &client(&connection, global)?,
+                    &volume,
+                    options(method),
+                    &wait,
+                    output.format,
+                )
+                .await
+            }
+            VolumesVerb::Backups { of: filter, output, connection } => {
+                backups(&client(&connection, global)?, filter.as_deref(), output.format).await
+            }
+            VolumesVerb::Restore(args) => transfers::restore(&client(&args.connection, global)?, args).await,
+            VolumesVerb::Schedule(args) => schedule(&client(&args.connection, global)?, args).await,
+            VolumesVerb::Unschedule { volume, connection } => {
+                let (project, name) = split(&volume)?;
+                client(&connection, global)?.delete_backup_schedule(project, name).await?;
+                output::line(&format!("volume/{} has no schedule; its backups are kept", sanitize(&volume)))
+            }
+            VolumesVerb::Rm { id, consent, connection } => {
+                rm(&client(&connection, global)?, &id, consent).await
+            }
+            VolumesVerb::Targets { verb } => targets::run(verb, global).await,
+            VolumesVerb::ExportKey { connection } => {
+                let key = client(&connection, global)?.export_backup_key().await?;
+                output::line(&format!(
+                    "# public key: {}\n{}",
+                    sanitize(&key.recipient),
+                    sanitize(&key.identity)
+                ))
+            }
+        }
+    })
+}
+
+/// Splits `PROJECT/VOLUME`. The name of an image's volume may contain slashes.
+fn split(text: &str) -> Result<(&str, &str), Failure> {
+    let names = text.split_once('/').filter(|(project, name)| !project.is_empty() && !name.is_empty());
+    names.ok_or_else(|| {
+        Failure::usage(format!("invalid volume {text:?}; use PROJECT/VOLUME, as in muster volumes list"))
+    })
+}
+
+fn options(method: BackupModeArgs) -> BackupOptions {
+    let BackupModeArgs { target, mode, dump_command, restore_command, service } = method;
+    let mode = [BackupMode::Stop, BackupMode::Live, BackupMode::Dump]
+        .into_iter()
+        .find(|it| mode.as_deref() == Some(it.as_str()));
+    BackupOptions { target, mode, dump_command, restore_command, service }
+}
+
+/// A time without its fraction of a second.
+fn time(at: &str) -> String {
+    format!("{:.19}Z", sanitize(at))
+}
+
+async fn list(client: &Client, project: Option<&str>, format: Format) -> Result<(), Failure> {
+    let list = client.volumes(project).await?;
+    let name = |it: &HostVolume| sanitize(&format!("{}/{}", it.project, it.name));
+    let row = |it: &HostVolume| {
+        let problem = it
+            .last_backup
+            .as_ref()
+            .filter(|it| it.state != "succeeded")
+            .map(|it| format!(" (latest: {})", sanitize(&it.state)));
+        vec![
+            name(it),
+            sanitize(&it.id),
+            format!("{}{}", sanitize(&it.host), if it.host_online { "" } else { " (offline)" }),
+            sanitize(&it.state).replace('_', " "),
+            or_dash(it.schedule.as_ref().map(|it| it.cron.as_str())),
+            format!(
+                "{}{}",
+                it.last_success_at.as_deref().map_or_else(|| "never".to_owned(), time),
+                problem.unwrap_or_default()
+            ),
+        ]
+    };
+    let table = || match list.items.is_empty() {
+        true => "No volumes. A deployment creates those that its Compose file names.".to_owned(),
+        false => output::table(
+            &["volume", "id", "host", "state", "schedule", "backed up"],
+            list.items.iter().map(row),
+        ),
+    };
+    output::value(format, &list, table, || list.items.iter().map(name).collect())
+}
+
+async fn backups(client: &Client, filter: Option<&str>, format: Format) -> Result<(), Failure> {
+    let (project, volume) =
+        filter.and_then(|it| it.split_once('/')).map_or((filter, None), |it| (Some(it.0), Some(it.1)));
+    let list = client.backups(project, volume).await?;
+    let row = |it: &Backup| {
+        vec![
+            sanitize(&it.id),
+            sanitize(&format!("{}/{}", it.project, it.volume)),
+            time(&it.created_at),
+            it.mode.as_str().to_owned(),
+            sanitize(&it.target),
+            it.size_bytes.map_or_else(|| "-".to_owned(), bytes),
+            sanitize(
+                &[Some(&it.state), it.error.as_ref()]
+                    .into_iter()
+                    .flatten()
+                    .cloned()
+                    .collect::<Vec<_>>()
+                    .join(": "),
+            ),
+        ]
+    };
+    let table = || match list.items.is_empty() {
+        true => "No backups. Take one: muster volumes backup PROJECT/VOLUME".to_owned(),
+        false => output::table(
+            &["id", "volume", "started", "mode", "target", "size", "state"],
+            list.items.iter().map(row),
+        ),
+    };
+    output::value(format, &list, table, || list.items.iter().map(|it| it.id.clone()).collect())
+}
+
+async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure> {
+    let (project, volume) = split(&args.volume)?;
+    let keep = [args.keep_last, args.keep_daily, args.keep_weekly, args.keep_monthly];
+    let [last, daily, weekly, monthly] = keep.map(Option::unwrap_or_default);
+    let set = SetBackupSchedule {
+        project: project.to_owned(),
+        volume: volume.to_owned(),
+        cron: args.cron,
+        time_zone: args.time_zone,
+        retention: keep.iter().any(Option::is_some).then_some(BackupRetention {
+            last,
+            daily,
+            weekly,
+            monthly,
+        }),
+        options: options(args.how),
+    };
+    let schedule = client.set_backup_schedule(&set).await?;
+    output::line(&format!(
+        "volume/{} scheduled: mode {}, target {}, next backup at {}",
+        sanitize(&args.volume),
+        schedule.options.mode.unwrap_or_default().as_str(),
+        or_dash(schedule.options.target.as_deref()),
+        schedule.next_at.as_deref().map(time).unwrap_or_default()
+    ))
+}
+
+async fn rm(client: &Client, id: &str, consent: Consent) -> Result<(), Failure> {
+    if id.starts_with("bak_") {
+        let Backup { project, volume, created_at, target, .. } = client.backup(id).await?;
+        if confirm_changes(
+            consent,
+            &sanitize(&format!(
+                "Delete the backup of {project}/{volume} of {} from {target}.",
+                time(&created_at)
+            )),
+        )? {
+            client.delete_backup(id).await?;
+            output::line(&format!("backup/{} is being deleted", sanitize(id)))?;
+        }
+        return Ok(());
+    }
+    let Some(HostVolume { project, name, host, state, .. }) =
+        client.volumes(None).await?.items.into_iter().find(|it| it.id == id)
+    else {
+        return Err(Failure::new(
+            Kind::NotFound,
+            format!("no volume has the ID {id:?}; see muster volumes list"),
+        ));
+    };
+    if confirm_changes(
+        consent,
+        &sanitize(&format!("Delete volume {project}/{name} ({state}) on {host}, with all its data.")),
+    )? {
+        client.delete_volume(id).await?;
+        output::line(&format!("volume/{} is being deleted", sanitize(id)))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! `muster volumes backup` and `muster volumes restore`, which wait for completion.
+
+use std::time::{Duration, Instant};
+
+use api_base::ClientError;
+use cli_base::args::Format;
+use cli_base::consent::confirm_changes_as;
+use cli_base::failure::{Failure, Kind};
+use cli_base::input::duration;
+use cli_base::output;
+use cli_base::output::{bytes, sanitize};
+use cli_base::progress::ProgressDisplay;
+use hosting_api::Client;
+use hosting_api::volumes::{Backup, BackupMode, BackupOptions, NewBackup, NewRestore, Restore};
+
+use super::{split, time};
+use crate::args::volumes::{VolumesRestore, Wait};
+
+/// When to stop waiting; `None` for not waiting at all.
+fn limit(wait: &Wait) -> Result<Option<Duration>, Failure> {
+    duration("timeout", &wait.timeout).map(|limit| (!wait.no_wait).then_some(limit))
+}
+
+/// Polls until `progress` returns `None`. Keeps polling across a server restart.
+async fn follow<T>(
+    mut current: T,
+    limit: Option<Duration>,
+    fetch: impl AsyncFn() -> Result<T, ClientError>,
+    progress: impl Fn(&T) -> Option<String>,
+) -> Result<T, Failure> {
+    let (mut shown, started_at, mut reachable) = (ProgressDisplay::new(), Instant::now(), true);
+    while let Some((text, limit)) = progress(&current).zip(limit) {
+        if started_at.elapsed() >= limit {
+            return Err(Failure::new(
+                Kind::TimedOut,
+                format!("timed out; it continues: {}", sanitize(&text)),
+            ));
+        } else if reachable {
+            shown.show(&sanitize(&text));
+        }
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        match fetch().await {
+            Ok(fetched) => (current, reachable) = (fetched, true),
+            Err(error) if error.is_outage() => {
+                reachable = false;
+                shown.show_outage(&error.to_string());
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(current)
+}
+
+pub(super) async fn backup(
+    client: &Client,
+    volume: &str,
+    options: BackupOptions,
+    wait: &Wait,
+    format: Format,
+) -> Result<(), Failure> {
+    let ((project, name), limit) = (split(volume)?, limit(wait)?);
+    let started = client
+        .start_backup(&NewBackup { project: project.to_owned(), volume: name.to_owned(), options })
+        .await?;
+    let id = started.id.clone();
+    let progress = |it: &Backup| match (it.state.as_str(), it.mode) {
+        ("running", BackupMode::Stop) => {
+            Some(format!("backup/{id}: copying on {}, with its containers stopped", it.host))
+        }
+        ("running", _) => Some(format!("backup/{id}: copying on {}", it.host)),
+        ("uploading", _) if it.error.is_none() => {
+            Some(format!("backup/{id}: storing and verifying at {}", it.target))
+        }
+        _ => None,
+    };
+    let backup = follow(started, limit, async || client.backup(&id).await, progress).await?;
+    let summary = match (backup.state.as_str(), backup.error.as_deref().map(sanitize)) {
+        ("succeeded", _) => format!(
+            "backup/{id} succeeded: {} verified at {}",
+            bytes(backup.size_bytes.unwrap_or(0)),
+            backup.location
+        ),
+        ("uploading", Some(error)) => {
+            let failure = Failure::new(Kind::Partial, format!("backup {id} is not at its target: {error}"));
+            return Err(failure.hint(
+                "The server keeps a copy, which can be restored, and retries. See: muster volumes backups",
+            ));
+        }
+        ("running", _) => format!("backup/{id} started"),
+        (_, error) => {
+            return Err(Failure::new(
+                Kind::Failed,
+                format!("backup {id} failed: {}", error.as_deref().unwrap_or("it was deleted")),
+            ));
+        }
+    };
+    output::value(format, &backup, || sanitize(&summary), || vec![id.clone()])
+}
+
+/// A backup by its ID, or the latest one of `PROJECT/VOLUME`.
+async fn find(client: &Client, name: &str) -> Result<Backup, Failure> {
+    let Some((project, volume)) = name.split_once('/') else { return Ok(client.backup(name).await?) };
+    let backups = client.backups(Some(project), Some(volume)).await?.items;
+    // Include a backup that is still being verified: the server refuses it, which is better than silently restoring
+    // older data.
+    let latest = backups.into_iter().find(|it| it.restorable || it.state == "verifying");
+    latest.ok_or_else(|| {
+        Failure::new(Kind::NotFound, format!("{name:?} has no backup to restore; see muster volumes backups"))
+    })
+}
+
+pub(super) async fn restore(client: &Client, args: VolumesRestore) -> Result<(), Failure> {
+    let VolumesRestore {
+        backups, host, project, empty_volumes, restore_command, wait, consent, output, ..
+    } = args;
+    let mut request =
+        NewRestore { backups: Vec::new(), host, project, empty_volumes, restore_command, dry_run: true };
+    let (limit, mut lines) = (limit(&wait)?, Vec::new());
+    for name in &backups {
+        let backup = find(client, name).await?;
+        lines.push(format!("  {} as of {} ({})", backup.volume, time(&backup.created_at), backup.id));
+        request.backups.push(backup.id);
+    }
+    let plan = client.start_restore(&request).await?;
+    lines.insert(0, format!("Restore into new volumes of {} on {}:", plan.project, plan.host));
+    if !plan.services.is_empty() {
+        lines.push(format!("Then restart {} on them. The old volumes are kept.", plan.services.join(", ")));
+    }
+    if !confirm_changes_as(
+        consent,
+        output.format,
+        &plan,
+        &lines.iter().map(|it| sanitize(it)).collect::<Vec<_>>().join("\n"),
+    )? {
+        return Ok(());
+    }
+    let started =
+        client.start_restore(&NewRestore { host: Some(plan.host), dry_run: false, ..request }).await?;
+    let id = started.id.clone();
+    let progress =
+        |it: &Restore| it.finished_at.is_none().then(|| format!("restore/{id}: {} on {}", it.state, it.host));
+    let restore = follow(started, limit, async || client.restore(&id).await, progress).await?;
+    let summary = match (&restore.error, &restore.finished_at) {
+        (Some(error), _) => {
+            return Err(Failure::new(Kind::Failed, format!("restore {id} failed: {}", sanitize(error))));
+        }
+        (None, Some(_)) => {
+            format!("restore/{id} succeeded: {} on {}", restore.volumes.join(", "), restore.host)
+        }
+        (None, None) => format!("restore/{id} started"),
+    };
+    output::value(output.format, &restore, || sanitize(&summary), || vec![id.clone()])
+}

@@ -1,0 +1,188 @@
+//! Domains, ingress hosts and certificates. Every ingress host needs the routes of every project, so they are computed
+//! once into a [`Snapshot`], which is rebuilt from the store when something that it depends on has changed.
+
+mod canary;
+pub mod certificates;
+pub mod conflicts;
+pub mod dns01;
+mod renewal;
+pub mod snapshot;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host_proto::id::{CertificateId, HostId, ProjectId};
+use host_proto::message::{CertFailed, CertIssued, IngressStatus};
+use hosting_model::hosting::{Phase, ProjectSnapshot, Replica};
+use hosting_store::Store;
+use hosting_store::ingress::{IngressRows, IngressWrite};
+use model::UnixMillis;
+use scheduler::Step;
+use server_base::events::Hub;
+use server_base::secrets::Sealer;
+use server_base::{clock, error_chain, lock};
+use store::{AuditEntry, StoreError};
+use tokio::sync::Notify;
+
+use self::snapshot::Snapshot;
+use crate::live::LiveHosts;
+
+/// Interval for checking deadlines and host reachability.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+/// Debounce interval: changes within it trigger a single rebuild.
+const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Writes, and the audit entry for them.
+pub type Changes = (Vec<IngressWrite>, Option<AuditEntry>);
+
+#[derive(Debug)]
+pub struct Ingress {
+    store: Store,
+    sealer: Sealer,
+    hub: Arc<Hub>,
+    live: Arc<LiveHosts>,
+    /// This lock also serializes read-modify-write updates of ingress state.
+    snapshot: tokio::sync::Mutex<Option<Arc<Snapshot>>>,
+    stale: AtomicBool,
+    wake: Notify,
+    /// The projects in the snapshot. `None` until a rebuild completes, when any change may matter.
+    watched: Mutex<Option<BTreeSet<ProjectId>>>,
+    /// The latest status of each ingress host.
+    reports: Mutex<BTreeMap<HostId, IngressStatus>>,
+    /// The CA's suggested renewal time for each certificate.
+    suggested: Mutex<BTreeMap<CertificateId, UnixMillis>>,
+}
+
+impl Ingress {
+    pub(crate) fn new(store: Store, sealer: Sealer, hub: Arc<Hub>, live: Arc<LiveHosts>) -> Arc<Self> {
+        let (snapshot, stale, wake, watched, reports, suggested) = Default::default();
+        Arc::new(Self { store, sealer, hub, live, snapshot, stale, wake, watched, reports, suggested })
+    }
+
+    /// Background task that keeps the snapshot up to date.
+    pub async fn run(self: Arc<Self>) {
+        loop {
+            match self.snapshot().await {
+                Ok(snapshot) if snapshot.is_outdated(&self.live, clock::now()) => self.invalidate(),
+                Ok(_) => {}
+                Err(error) => {
+                    tracing::error!("cannot update ingress routes: {error}", error = error_chain(&error))
+                }
+            }
+            let _ = tokio::time::timeout(TICK_INTERVAL, self.wake.notified()).await;
+            tokio::time::sleep(DEBOUNCE_INTERVAL).await;
+        }
+    }
+
+    pub(crate) fn invalidate(&self) {
+        self.stale.store(true, SeqCst);
+        self.wake.notify_one();
+    }
+
+    pub(crate) fn project_changed(&self, id: &ProjectId) {
+        if lock(&self.watched).as_ref().is_none_or(|it| it.contains(id)) {
+            self.invalidate();
+        }
+    }
+
+    pub fn hosts_changed(&self) {
+        if lock(&self.watched).as_ref().is_none_or(|it| !it.is_empty()) {
+            self.invalidate();
+        }
+    }
+
+    /// Returns the current snapshot, rebuilding it if stale. A rebuild notifies the affected hosts and consoles.
+    pub async fn snapshot(&self) -> Result<Arc<Snapshot>, StoreError> {
+        let mut cached = self.snapshot.lock().await;
+        let fresh = !self.stale.swap(false, SeqCst) && lock(&self.watched).is_some();
+        if let Some(snapshot) = cached.as_ref().filter(|_| fresh) {
+            return Ok(snapshot.clone());
+        }
+        *lock(&self.watched) = None;
+        let suggested = lock(&self.suggested).clone();
+        let new =
+            Arc::new(Box::pin(Snapshot::build(&self.store, &self.sealer, &self.live, &suggested)).await?);
+        let projects = || new.rows.domains.projects.iter().map(|it| &it.project);
+        *lock(&self.watched) = Some(projects().map(|it| it.id.clone()).collect());
+        if let Some(old) = cached.replace(new.clone()).filter(|old| !old.is_equivalent(&new)) {
+            old.hosts.iter().chain(&new.hosts).for_each(|host| self.live.state_changed(&host.id));
+            self.hub.projects_changed(projects().map(|it| it.name.clone()));
+        }
+        Ok(new)
+    }
+
+    /// Passes the current state to `decide` and stores the changes that it returns.
+    pub async fn update<E: From<StoreError>>(
+        &self,
+        decide: impl FnOnce(&IngressRows) -> Result<Changes, E>,
+    ) -> Result<(), E> {
+        let _exclusive = self.snapshot.lock().await;
+        let rows = self.store.ingress().await?;
+        let (writes, entry) = decide(&rows)?;
+        if !writes.is_empty() {
+            self.invalidate();
+            certificates::raise_failures(&self.store, &rows, &writes).await?;
+            self.store.write_ingress(writes, entry).await?;
+        }
+        Ok(())
+    }
+
+    /// Handles `cert_issued` and `cert_failed`.
+    pub async fn handle_result(
+        &self,
+        host: &HostId,
+        result: Result<CertIssued, CertFailed>,
+    ) -> Result<(), StoreError> {
+        self.update(|rows| Ok(certificates::complete_order(rows, &self.sealer, host, result))).await
+    }
+
+    pub fn handle_status(&self, host: &HostId, status: IngressStatus) {
+        lock(&self.reports).insert(host.clone(), status);
+    }
+
+    /// The names of the reachable ingress hosts whose agent or netd predates access rules.
+    pub fn outdated(&self, snapshot: &Snapshot) -> Vec<String> {
+        self.hosts_without(snapshot, |it| it.access_rules)
+    }
+
+    /// The names of the reachable ingress hosts that lack a feature.
+    pub(crate) fn hosts_without(
+        &self,
+        snapshot: &Snapshot,
+        feature: fn(&IngressStatus) -> bool,
+    ) -> Vec<String> {
+        let reports = lock(&self.reports);
+        let is_old = |id| snapshot.is_reachable(id) && reports.get(id).is_some_and(|it| !feature(it));
+        snapshot.hosts.iter().filter(|it| is_old(&it.id)).map(|it| it.name.clone()).collect()
+    }
+
+    /// Delays stopping any replica that a reachable ingress host still routes to. A host that has not reported may use
+    /// any replica.
+    pub(crate) async fn hold_stops(
+        &self,
+        step: &mut Step,
+        world: &ProjectSnapshot,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        if !world.replicas.iter().any(|it| it.phase == Phase::Draining) {
+            return Ok(());
+        }
+        let snapshot = self.snapshot().await?;
+        let reports = lock(&self.reports);
+        let used_by = |replica: &Replica| {
+            let routed = || snapshot.routes.iter().any(|it| it.service_id == replica.service_id);
+            let uses =
+                |host: &HostId| reports.get(host).map_or_else(routed, |it| it.backends.contains(&replica.id));
+            snapshot
+                .hosts
+                .iter()
+                .find(|it| snapshot.is_reachable(&it.id) && uses(&it.id))
+                .map(|it| it.name.clone())
+        };
+        scheduler::ingress::hold_stops(step, world, now, used_by);
+        Ok(())
+    }
+}

@@ -1,0 +1,196 @@
+//! A point-in-time view of what the ingress hosts serve, and each host's share of it. Keys stay sealed until they are
+//! sent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+use host_proto::DesiredState;
+use host_proto::desired::{Acme, AcmeOrder, Certificate, HttpRoute, Ingress};
+use host_proto::id::{CertificateId, HostId};
+use hosting_model::hosting::ingress::Order;
+use hosting_model::hosting::{Host, Replica};
+use hosting_store::Store;
+use hosting_store::ingress::IngressRows;
+use model::UnixMillis;
+use scheduler::certificates::{CertificateWorld, best, primary};
+use scheduler::mesh::Topology;
+use server_base::clock;
+use server_base::secrets::Sealer;
+use store::StoreError;
+
+use super::certificates::{self, Account};
+use crate::live::LiveHosts;
+
+#[derive(Debug)]
+pub struct Snapshot {
+    pub rows: IngressRows,
+    /// The ingress hosts; none while there is no domain.
+    pub hosts: Vec<Host>,
+    pub primary: Option<HostId>,
+    /// Routes before per-host mesh address translation.
+    pub(super) routes: Vec<HttpRoute>,
+    /// The names that each certificate is served for.
+    served: BTreeMap<CertificateId, Vec<String>>,
+    reachable: BTreeMap<HostId, bool>,
+    account: Option<Account>,
+    deadline: Option<UnixMillis>,
+}
+
+/// A replica's address on its own host.
+pub fn own_address(replica: &Replica) -> Option<Ipv4Addr> {
+    replica.addresses.first().map(|it| it.ip)
+}
+
+/// The addresses that DNS should point to.
+pub fn addresses(host: &Host) -> &[IpAddr] {
+    if host.facts.public_ips.is_empty() { &host.facts.private_ips } else { &host.facts.public_ips }
+}
+
+impl Snapshot {
+    /// Builds a snapshot from the store, after persisting any certificate decisions that are due.
+    pub(super) async fn build(
+        store: &Store,
+        sealer: &Sealer,
+        live: &LiveHosts,
+        suggested: &BTreeMap<CertificateId, UnixMillis>,
+    ) -> Result<Self, StoreError> {
+        loop {
+            let (mut rows, now) = (store.ingress().await?, clock::now());
+            rows.certificates.iter_mut().for_each(|it| it.suggested_renewal = suggested.get(&it.id).copied());
+            let all = if rows.domains.claims().is_empty() { Vec::new() } else { store.hosts().await? };
+            let reachable: BTreeMap<_, _> =
+                all.iter().map(|it| (it.id.clone(), live.is_reachable(&it.id))).collect();
+            let is_up = |host: &HostId| reachable.get(host) == Some(&true);
+            let hosts: Vec<Host> = scheduler::ingress::hosts(&all).into_iter().cloned().collect();
+            let routes = scheduler::ingress::routes(&rows.domains, |it| {
+                own_address(it).filter(|_| is_up(&it.host_id))
+            });
+            let routes: Vec<_> = routes.into_iter().map(|(_, route)| route).collect();
+            let names: BTreeSet<_> =
+                routes.iter().filter(|it| it.domain.https).map(|it| it.domain.name.as_str()).collect();
+            let candidates: Vec<_> = hosts.iter().map(|it| it.id.clone()).filter(is_up).collect();
+            let world = CertificateWorld {
+                names: &names,
+                certificates: &rows.certificates,
+                orders: &rows.orders,
+                directory: &rows.settings.acme_directory,
+                dns: rows.settings.dns.as_ref(),
+                hosts: &candidates,
+            };
+            let writes: Vec<_> = world.decide(now).into_iter().map(certificates::to_write).collect();
+            if !writes.is_empty() {
+                certificates::raise_failures(store, &rows, &writes).await?;
+                store.write_ingress(writes, None).await?;
+                continue;
+            }
+            let mut served: BTreeMap<_, Vec<_>> = BTreeMap::new();
+            for name in &names {
+                if let Some(certificate) = best(&rows.certificates, name, now) {
+                    served.entry(certificate.id.clone()).or_default().push((*name).to_owned());
+                }
+            }
+            let account = if names.is_empty() { None } else { Account::load(store, sealer).await? };
+            let (deadline, primary) = (world.next_deadline(now), primary(&candidates, &rows.orders).cloned());
+            return Ok(Self { rows, hosts, primary, routes, served, reachable, account, deadline });
+        }
+    }
+
+    /// The certificates that are served.
+    pub fn served(&self) -> impl Iterator<Item = &hosting_model::hosting::ingress::Certificate> {
+        self.rows.certificates.iter().filter(|it| self.served.contains_key(&it.id))
+    }
+
+    /// The served certificates that the current CA issued.
+    pub(super) fn renewable(&self) -> impl Iterator<Item = &hosting_model::hosting::ingress::Certificate> {
+        self.served().filter(|it| it.acme_directory.as_ref() == Some(&self.rows.settings.acme_directory))
+    }
+
+    pub fn is_reachable(&self, host: &HostId) -> bool {
+        self.reachable.get(host) == Some(&true)
+    }
+
+    pub(super) fn is_outdated(&self, live: &LiveHosts, now: UnixMillis) -> bool {
+        self.deadline.is_some_and(|at| at <= now)
+            || self.reachable.iter().any(|(host, was)| live.is_reachable(host) != *was)
+    }
+
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
+        let exports = |it: &Self| scheduler::telemetry::exports(&it.rows.domains.projects, None, own_address);
+        (&self.routes, &self.served, &self.rows.settings, &self.rows.orders)
+            == (&other.routes, &other.served, &other.rows.settings, &other.rows.orders)
+            && self.rows.rules == other.rows.rules
+            && exports(self) == exports(other)
+            && self.hosts.iter().map(|it| &it.id).eq(other.hosts.iter().map(|it| &it.id))
+    }
+
+    /// Adds routes and certificates to the desired state of an ingress host.
+    pub(crate) fn add_to_desired_state(
+        &self,
+        host: &HostId,
+        sealer: &Sealer,
+        topology: &Topology,
+        state: &mut DesiredState,
+    ) {
+        let Some(own) = self.hosts.iter().find(|it| it.id == *host) else { return };
+        let settings = &self.rows.settings;
+        // A host that has just reconnected may still be offline in this snapshot.
+        let is_up = |other: &HostId| other == host || self.is_reachable(other);
+        let address = |it: &Replica| topology.replica_ip(host, it).filter(|_| is_up(&it.host_id));
+        let routes = scheduler::ingress::routes(&self.rows.domains, address);
+        let ingress = Ingress {
+            http_port: settings.http_port,
+            https_port: settings.https_port,
+            access_log: settings.access_log,
+            trusted_proxies: settings.trusted_proxies.clone(),
+            acme_thumbprint: self.account.as_ref().map(|it| it.thumbprint.clone()).unwrap_or_default(),
+            routes: scheduler::access::apply_rules(
+                routes.into_iter().map(|(_, route)| route).collect(),
+                &self.rows.rules,
+            ),
+            exports: scheduler::telemetry::exports(&self.rows.domains.projects, Some(own), address),
+            acme: self.acme(host, sealer),
+        };
+        state
+            .firewall
+            .extend(state.networks.iter().filter_map(|it| scheduler::ingress::hairpin_rule(it, &ingress)));
+        state.ingress = Some(ingress);
+        state.certificates.extend(self.rows.certificates.iter().filter_map(|it| {
+            let names = self.served.get(&it.id)?.clone();
+            let key_pem = certificates::open(sealer, &it.sealed_as(), self.rows.keys.get(&it.id)?)?;
+            Some(Certificate { id: it.id.clone(), names, chain_pem: it.chain_pem.clone(), key_pem })
+        }));
+    }
+
+    /// The open attempt of an order, and its host.
+    pub(super) fn attempt<'a>(&self, order: &'a Order) -> Option<(&'a HostId, AcmeOrder)> {
+        let (id, host) = order.attempt.as_ref()?;
+        let old = self.renewable().find(|it| it.covers(&order.name));
+        let replaces = old.and_then(|it| ingress::acme::renewal::identifier(&it.chain_pem));
+        Some((host, AcmeOrder { cert_id: id.clone(), name: order.name.clone(), replaces }))
+    }
+
+    /// A host receives the account key only while it has orders. DNS-01 orders are handled by the server.
+    fn acme(&self, host: &HostId, sealer: &Sealer) -> Option<Acme> {
+        let by_http =
+            |it: &&Order| self.rows.settings.dns.as_ref().is_none_or(|dns| dns.zone_of(&it.name).is_none());
+        let attempts = self.rows.orders.iter().filter(by_http).filter_map(|it| self.attempt(it));
+        let orders: Vec<_> =
+            attempts.filter(|(assigned, _)| *assigned == host).map(|(_, order)| order).collect();
+        if orders.is_empty() { None } else { Some(Acme { orders, ..self.account(sealer)? }) }
+    }
+
+    /// The ACME account, without orders.
+    pub(super) fn account(&self, sealer: &Sealer) -> Option<Acme> {
+        let (account, settings) = (self.account.as_ref()?, &self.rows.settings);
+        Some(Acme {
+            directory_url: settings.acme_directory.clone(),
+            ca_pem: settings.acme_ca_pem.clone(),
+            email: settings.acme_email.clone(),
+            account_key_pem: account.key(sealer)?,
+            // The CA connects to port 80, whichever port that is mapped to.
+            check_port: settings.dns_check.then_some(80),
+            addresses: self.hosts.iter().flat_map(addresses).copied().collect(),
+            orders: Vec::new(),
+        })
+    }
+}

@@ -1,0 +1,371 @@
+//! Allocates IDs and addresses for the scheduler's changes. Only the controller allocates, so whatever it finds free is
+//! still free when it writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use host_proto::desired::SERVICE_ADDRESSES;
+use host_proto::id::{HostId, NetworkId, ReplicaId, ServiceId, VolumeId};
+use hosting_model::hosting::{
+    Address, Adoption, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, VolumePlacement,
+};
+use hosting_model::service::{JoinedNetwork, NetworkSpec};
+use hosting_store::ProjectWrite;
+use model::UnixMillis;
+use scheduler::address::free_aliasable_ip;
+use scheduler::blocks::{existing_network, subnet_conflict};
+use scheduler::leftover::{Leftover, find_leftover};
+use scheduler::place::undefined_reference;
+use scheduler::{Change, HostView, stable};
+use store::StoreError;
+
+use super::Services;
+
+/// In a stop-first update a replica keeps its addresses, for clients that resolved its name once.
+fn previous_addresses(
+    world: &ProjectSnapshot,
+    service: &ServiceId,
+    number: u32,
+    phase: Phase,
+) -> Vec<Address> {
+    let previous = world.replicas_of(service).filter(|it| it.number == number && phase == Phase::Preparing);
+    previous.flat_map(|it| it.addresses.clone()).collect()
+}
+
+/// Resources allocated in the current step.
+struct Allocations {
+    networks: Vec<NetworkPlacement>,
+    volumes: Vec<VolumePlacement>,
+    /// By network. The search for a free address continues after the last one.
+    addresses: BTreeMap<NetworkId, Vec<Ipv4Addr>>,
+    writes: Vec<ProjectWrite>,
+}
+
+impl Services {
+    /// Allocates resources for `changes` and returns the resulting writes.
+    pub(crate) async fn allocate(
+        &self,
+        world: &ProjectSnapshot,
+        hosts: &[HostView],
+        changes: Vec<Change>,
+        now: UnixMillis,
+    ) -> Result<Vec<ProjectWrite>, StoreError> {
+        let mut allocations = Allocations {
+            networks: Vec::new(),
+            volumes: world.volumes.clone(),
+            addresses: BTreeMap::new(),
+            writes: Vec::new(),
+        };
+        let deployment = world.deployment.as_ref().map(|it| it.id);
+        for change in changes {
+            let write = match change {
+                Change::Add { service_id, release_id, number, host_id, phase } => {
+                    let Some(release) = world.releases.get(&release_id) else { continue };
+                    let Some(host) = hosts.iter().find(|view| view.host.id == host_id) else { continue };
+                    // Never send a replica to a host without everything that its release references.
+                    if let Some(missing) = undefined_reference(release) {
+                        tracing::error!(host = %host_id, "cannot create a replica: {missing}");
+                        continue;
+                    }
+                    self.allocate_volumes(world, release, host, &mut allocations, now)?;
+                    let previous = previous_addresses(world, &service_id, number, phase);
+                    let addresses =
+                        self.allocate_addresses(world, release, host, &previous, &mut allocations).await?;
+                    let Some(addresses) = addresses else {
+                        tracing::error!(host = %host_id, "no free addresses for another network or replica");
+                        continue;
+                    };
+                    ProjectWrite::AddReplica(Box::new(Replica {
+                        id: ReplicaId::generate(unsigned(now), random()?),
+                        service_id,
+                        release_id,
+                        host_id,
+                        number,
+                        phase,
+                        phase_since: now,
+                        addresses,
+                        created_at: now,
+                        report: None,
+                        reported_since: None,
+                    }))
+                }
+                Change::Phase { replica_id, phase } => ProjectWrite::Phase(replica_id, phase),
+                Change::Adopt { replica_id, release_id } => ProjectWrite::SetRelease(replica_id, release_id),
+                Change::PinImage { release_id, scope, digest } => {
+                    ProjectWrite::PinImage(release_id, scope, digest)
+                }
+                Change::RecordVolume { host_id, spec } => {
+                    ProjectWrite::PutVolume(volume_place(world, host_id, spec, now)?)
+                }
+                Change::EndAdoption { succeeded } => end_adoption(world, succeeded, &mut allocations.writes),
+                Change::Forget(id) => ProjectWrite::DeleteReplica(id),
+                Change::ReleaseSubnet { network_id, .. } => {
+                    let Some(place) = world.networks.iter().find(|it| it.id == network_id) else { continue };
+                    self.live.record_refused_subnet(&place.host_id, place.subnet);
+                    ProjectWrite::RemoveNetwork(network_id)
+                }
+                Change::Item { service_id, outcome } if let Some(id) = deployment => {
+                    ProjectWrite::Item(id, service_id, outcome)
+                }
+                Change::Canary { service_id, stages } if let Some(id) = deployment => {
+                    ProjectWrite::Canary(id, service_id, stages)
+                }
+                Change::Deployment { state, reason } if let Some(id) = deployment => {
+                    ProjectWrite::Deployment(id, state, reason)
+                }
+                Change::Item { .. } | Change::Canary { .. } | Change::Deployment { .. } => continue,
+            };
+            allocations.writes.push(write);
+        }
+        if allocations
+            .writes
+            .iter()
+            .any(|it| matches!(it, ProjectWrite::PutNetwork(_) | ProjectWrite::RemoveNetwork(_)))
+        {
+            self.topology.invalidate();
+        }
+        Ok(allocations.writes)
+    }
+
+    /// The networks whose stable addresses change once `writes` are stored. They are written together with a new
+    /// replica, so that no client resolves its own address first.
+    pub(super) async fn with_stable_addresses(
+        &self,
+        world: &ProjectSnapshot,
+        writes: &[ProjectWrite],
+        now: UnixMillis,
+    ) -> Result<Vec<NetworkPlacement>, StoreError> {
+        let mut world = std::borrow::Cow::Borrowed(world);
+        for write in writes {
+            match write {
+                ProjectWrite::AddReplica(replica) => world.to_mut().replicas.push((**replica).clone()),
+                ProjectWrite::PutNetwork(place) => world.to_mut().networks.push(place.clone()),
+                ProjectWrite::RemoveNetwork(id) => world.to_mut().networks.retain(|it| it.id != *id),
+                _ => {}
+            }
+        }
+        let mut changed = Vec::new();
+        for place in &world.networks {
+            let host = &place.host_id;
+            let mut used: BTreeSet<Ipv4Addr> = taken_addresses(&world, host).collect();
+            if self.live.has_feature(host, SERVICE_ADDRESSES) != Some(true)
+                || !stable::is_due(&world, place, &used)
+            {
+                continue;
+            }
+            used.extend(self.live.unknown_addresses(host));
+            let others = self.store.projects_on(host.clone()).await?;
+            for other in others.iter().filter(|it| it.project.id != world.project.id) {
+                used.extend(taken_addresses(other, host).chain(stable_addresses(other, host)));
+            }
+            let mut next = place.clone();
+            next.spec.stable = stable::assign(&world, place, &used, now);
+            changed.extend((next != *place).then_some(next));
+        }
+        Ok(changed)
+    }
+
+    /// Places a release's volumes on the host of its first replica. An unknown volume that already exists there is
+    /// adopted with its ID.
+    fn allocate_volumes(
+        &self,
+        world: &ProjectSnapshot,
+        release: &Release,
+        view: &HostView,
+        allocations: &mut Allocations,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        let host = &view.host.id;
+        for spec in &release.spec.shared.volumes {
+            let is_match = |it: &VolumePlacement| {
+                it.spec.name == spec.name && it.host_id == *host && !it.pending_deletion
+            };
+            if allocations.volumes.iter().any(is_match) {
+                continue;
+            }
+            let mut place = volume_place(world, host.clone(), spec.clone(), now)?;
+            if let Leftover::Found(_, it) = find_leftover(world, &spec.name, std::slice::from_ref(view)) {
+                tracing::warn!(%host, "{} adopts volume {}", world.project.name, it.name);
+                place.id = it.volume_id.clone();
+                place.spec.engine_name = None;
+            }
+            allocations.volumes.push(place.clone());
+            allocations.writes.push(ProjectWrite::PutVolume(place));
+        }
+        let Some(service) = world.services.iter().find(|it| it.id == release.service_id) else {
+            return Ok(());
+        };
+        for (volume, path) in release.spec.claims() {
+            if let Some(place) = allocations
+                .volumes
+                .iter_mut()
+                .find(|it| it.spec.name == volume && it.host_id == *host && !it.pending_deletion)
+                && place.spec.claims.insert((service.name.clone(), path.to_owned()))
+            {
+                allocations.writes.push(ProjectWrite::PutVolume(place.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Allocates an address on each of a release's networks. Returns `None` if one is exhausted.
+    async fn allocate_addresses(
+        &self,
+        world: &ProjectSnapshot,
+        release: &Release,
+        view: &HostView,
+        previous: &[Address],
+        allocations: &mut Allocations,
+    ) -> Result<Option<Vec<Address>>, StoreError> {
+        let mut addresses = Vec::new();
+        let is_shared = |spec: &NetworkSpec| {
+            let own = existing_network(world, &view.host.id, &spec.name).map(|it| it.subnet);
+            let name = spec.global_name(&world.project.name);
+            view.blocks.shared.iter().any(|(other, subnet)| *other == name || Some(*subnet) == own)
+        };
+        let neighbours = match release.spec.shared.networks.iter().any(is_shared) {
+            true => self.store.projects_on(view.host.id.clone()).await?,
+            false => Vec::new(),
+        };
+        // After a restore, a host runs containers that got their addresses after the backup.
+        let unknown = self.live.unknown_addresses(&view.host.id);
+        for spec in &release.spec.shared.networks {
+            let Some(place) = Self::allocate_network(world, spec, view, &neighbours, allocations)? else {
+                return Ok(None);
+            };
+            let attachment = release.spec.container.networks.iter().find(|it| it.network == spec.name);
+            let previous_ip = previous
+                .iter()
+                .find(|it| it.network_id == place.id && !unknown.contains(&it.ip))
+                .map(|it| it.ip);
+            if let Some(ip) = attachment.and_then(|it| it.ipv4_address).or(previous_ip) {
+                addresses.push(Address { network_id: place.id, ip });
+                continue;
+            }
+            let allocated = allocations.addresses.get(&place.id).map(Vec::as_slice).unwrap_or_default();
+            let mut used: BTreeSet<Ipv4Addr> = allocated.iter().chain(&unknown).copied().collect();
+            used.extend(neighbours.iter().chain([world]).flat_map(|it| taken_addresses(it, &view.host.id)));
+            used.insert(place.gateway());
+            let after = match allocated.last() {
+                Some(ip) => Some(*ip),
+                None => self.store.last_address(place.id.clone()).await?,
+            };
+            // A stable address is reused only when the subnet is otherwise full.
+            let reserved =
+                neighbours.iter().chain([world]).flat_map(|it| stable_addresses(it, &view.host.id));
+            let free = free_aliasable_ip(place.subnet, &reserved.chain(used.clone()).collect(), after);
+            let Some(ip) = free.or_else(|| free_aliasable_ip(place.subnet, &used, after)) else {
+                return Ok(None);
+            };
+            allocations.addresses.entry(place.id.clone()).or_default().push(ip);
+            addresses.push(Address { network_id: place.id, ip });
+        }
+        Ok(Some(addresses))
+    }
+
+    /// Returns a network's placement on a host. An existing one is kept, even if its spec changed, unless its subnet
+    /// conflicts with another.
+    fn allocate_network(
+        world: &ProjectSnapshot,
+        spec: &NetworkSpec,
+        view: &HostView,
+        neighbours: &[ProjectSnapshot],
+        allocations: &mut Allocations,
+    ) -> Result<Option<NetworkPlacement>, StoreError> {
+        let host = &view.host.id;
+        if let Some(place) =
+            allocations.networks.iter().find(|it| it.spec.name == spec.name && it.host_id == *host)
+        {
+            return Ok(Some(place.clone()));
+        }
+        if let Some(place) = existing_network(world, host, &spec.name) {
+            let Some(reason) = subnet_conflict(world, view, place) else { return Ok(Some(place.clone())) };
+            let name = &spec.name;
+            tracing::warn!(%host, "assigning a new subnet to network {name} of {}: {reason}",
+                world.project.name);
+            allocations.writes.push(ProjectWrite::RemoveNetwork(place.id.clone()));
+        }
+        let mut blocks = view.blocks.clone();
+        blocks.managed.extend(allocations.networks.iter().map(|it| it.subnet));
+        blocks.local.extend(world.project.networks.iter().filter_map(NetworkSpec::fixed_subnet));
+        let shared = view.blocks.shared.get(&spec.global_name(&world.project.name)).copied();
+        let Some(subnet) = shared.or(spec.fixed_subnet()).or_else(|| blocks.next()) else { return Ok(None) };
+        let mut spec = spec.clone();
+        let mut others =
+            neighbours.iter().flat_map(|it| it.networks.iter().map(|place| (&it.project.name, place)));
+        if let Some((owner, other)) = others.find(|(_, it)| it.host_id == *host && Some(it.subnet) == shared)
+        {
+            spec.joined = Some(JoinedNetwork {
+                id: other.engine_id().clone(),
+                name: scheduler::desired::network_name(owner, other),
+            });
+            spec.gateway = other.spec.gateway;
+            spec.mtu = other.spec.mtu;
+        }
+        let place = NetworkPlacement {
+            id: NetworkId::generate(unsigned(server_base::clock::now()), random()?),
+            project_id: world.project.id.clone(),
+            host_id: host.clone(),
+            spec,
+            subnet,
+        };
+        allocations.networks.push(place.clone());
+        allocations.writes.push(ProjectWrite::PutNetwork(place.clone()));
+        Ok(Some(place))
+    }
+}
+
+/// After a failure the volumes belong to Docker Compose again, so removing the project must not touch them.
+fn end_adoption(world: &ProjectSnapshot, succeeded: bool, writes: &mut Vec<ProjectWrite>) -> ProjectWrite {
+    let host = world.adoption.as_ref().map(|it| &it.host_id);
+    let returned = world
+        .volumes
+        .iter()
+        .filter(|it| !succeeded && Some(&it.host_id) == host && it.spec.engine_name.is_some());
+    writes.extend(returned.map(|it| ProjectWrite::AbandonVolume(it.id.clone())));
+    ProjectWrite::Adoption(
+        world.adoption.clone().filter(|_| succeeded).map(|it| Adoption { pending: None, ..it }),
+    )
+}
+
+pub(super) fn volume_place(
+    world: &ProjectSnapshot,
+    host_id: HostId,
+    spec: hosting_model::service::VolumeSpec,
+    now: UnixMillis,
+) -> Result<VolumePlacement, StoreError> {
+    let id = VolumeId::generate(unsigned(now), random()?);
+    Ok(VolumePlacement {
+        id,
+        project_id: world.project.id.clone(),
+        host_id,
+        spec,
+        pending_deletion: false,
+        created_at: now,
+    })
+}
+
+/// Returns the addresses that a project's replicas use on a host, and the fixed ones that its releases request.
+fn taken_addresses<'a>(world: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
+    let local = world.containers().filter(move |it| it.host_id == *host).flat_map(|it| &it.addresses);
+    let fixed =
+        world.releases.values().flat_map(|it| &it.spec.container.networks).filter_map(|it| it.ipv4_address);
+    local.map(|it| it.ip).chain(fixed)
+}
+
+fn stable_addresses<'a>(world: &'a ProjectSnapshot, host: &'a HostId) -> impl Iterator<Item = Ipv4Addr> {
+    world.networks.iter().filter(move |it| it.host_id == *host).flat_map(|it| it.spec.stable.ips())
+}
+
+/// Random bytes, for identifiers and secrets that are stored.
+pub fn random<const N: usize>() -> Result<[u8; N], StoreError> {
+    server_base::random::bytes().map_err(|source| StoreError::File {
+        action: "get random bytes from",
+        path: "/dev/urandom".into(),
+        source,
+    })
+}
+
+pub fn unsigned(now: UnixMillis) -> u64 {
+    u64::try_from(now.0).unwrap_or(0)
+}

@@ -1,0 +1,271 @@
+//! The reconcile loop. It wakes when a project changes and reconciles the whole project. Decisions are persisted before
+//! any host is notified, and a concurrent change triggers another reconcile.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use host_proto::id::{HostId, ProjectId};
+use hosting_model::hosting::{DeploymentState, ProjectSnapshot};
+use model::UnixMillis;
+use scheduler::Change;
+use serde_json::json;
+use server_base::tasks::stopped;
+use server_base::{clock, error_chain};
+use store::{AuditEntry, Expected, StoreError};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::Services;
+use super::views::{HostViewQuery, has_ports};
+
+/// Maximum number of consecutive steps per project, since one step can enable another.
+const MAX_STEPS: usize = 16;
+/// Delay before reconciling a project again after a database error.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Maximum interval between reconciles of a deployment in progress.
+const DEPLOYMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause between two rebuilds of the topology, per connected host.
+const REBUILD_PAUSE: Duration = Duration::from_micros(200);
+
+/// Runs until the server stops.
+pub async fn run(services: Arc<Services>, mut stopping: watch::Receiver<bool>) {
+    let mut dirty = services.queue.lock().await;
+    // Deadlines are kept only in memory, so every project is due after a start or a panic.
+    loop {
+        match services.store.project_ids().await {
+            Ok(projects) => {
+                break projects.into_iter().for_each(|project| services.enqueue_reconcile(project));
+            }
+            Err(error) => tracing::error!(error = %error_chain(&error), "cannot list the projects; retrying"),
+        }
+        tokio::select! {
+            () = tokio::time::sleep(RETRY_DELAY) => {}
+            () = stopped(&mut stopping) => return,
+        }
+    }
+    let mut deadlines: BTreeMap<ProjectId, Instant> = BTreeMap::new();
+    let mut rebuild_at = Instant::now();
+    loop {
+        let next = deadlines.values().min().copied();
+        let timer = async {
+            match next {
+                Some(at) => tokio::time::sleep_until(at).await,
+                None => std::future::pending().await,
+            }
+        };
+        let invalidated = async {
+            tokio::time::sleep_until(rebuild_at).await;
+            services.topology.invalidated.notified().await;
+        };
+        let mut due: BTreeSet<ProjectId> = BTreeSet::new();
+        tokio::select! {
+            project = dirty.recv() => match project {
+                Some(project) => drop(due.insert(project)),
+                None => return,
+            },
+            () = timer => {}
+            () = invalidated => {
+                if let Err(error) = services.refresh_topology(None).await {
+                    tracing::error!("cannot update the mesh: {error}", error = error_chain(&error));
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                // A rebuild reads every host, and every join triggers one. Project steps do not wait for this pause.
+                let hosts = u32::try_from(services.live.connected().len()).unwrap_or(u32::MAX);
+                rebuild_at = Instant::now() + REBUILD_PAUSE * hosts;
+            }
+            () = stopped(&mut stopping) => return,
+        }
+        while let Ok(project) = dirty.try_recv() {
+            due.insert(project);
+        }
+        let now = Instant::now();
+        due.extend(deadlines.iter().filter(|(_, at)| **at <= now).map(|(project, _)| project.clone()));
+        for project in due {
+            deadlines.remove(&project);
+            let wait = services.advance(&project).await;
+            services.update_remote_names(&project);
+            if let Some(wait) = wait {
+                deadlines.insert(project, Instant::now() + wait);
+            }
+        }
+    }
+}
+
+impl Services {
+    /// Advances a project as far as possible. Returns the maximum delay before it must be reconciled again.
+    async fn advance(&self, project: &ProjectId) -> Option<Duration> {
+        for _ in 0..MAX_STEPS {
+            match self.step(project).await {
+                Ok(StepResult::Continue) => {}
+                Ok(StepResult::Wait(until)) => return until,
+                Err(error) => {
+                    let error: &dyn std::error::Error = &error;
+                    tracing::error!(error, %project, "cannot reconcile project {project}");
+                    return Some(RETRY_DELAY);
+                }
+            }
+        }
+        Some(Duration::ZERO)
+    }
+
+    async fn step(&self, id: &ProjectId) -> Result<StepResult, StoreError> {
+        let Some(world) = self.store.project(id.as_str()).await? else { return Ok(StepResult::Wait(None)) };
+        self.refresh_topology(Some(&world)).await?;
+        let Some(jobs) = self.step_jobs(&world).await? else { return Ok(StepResult::Continue) };
+        let changes = self.host_changes();
+        let home = HostViewQuery::project_hosts(&world, has_ports(&world));
+        let mut hosts = self.host_views(&home).await?;
+        let mut now = clock::now();
+        let mut step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
+        if step.needs_all_hosts {
+            hosts = self.host_views(&home.all_hosts()).await?;
+            now = clock::now();
+            step = scheduler::jobs::gated_step(&world, &hosts, &jobs, now);
+        }
+        self.ingress.advance_canaries(&mut step, &world, now).await?;
+        self.ingress.hold_stops(&mut step, &world, now).await?;
+        let mut writes = self.allocate(&world, &hosts, step.changes.clone(), now).await?;
+        if writes.is_empty() && !step.changes.is_empty() {
+            // No address was free for the new replicas, and one becomes free only when something else is removed.
+            for change in std::mem::take(&mut step.changes) {
+                if let Change::Add { service_id, .. } = change {
+                    step.waits.insert(service_id, "a free address on its networks".to_owned());
+                }
+            }
+            // The next cron run is no reason to keep waiting.
+            step.requeue_at.take_if(|at| Some(*at) == jobs.requeue_at);
+            step.end_if_stalled(&world, &hosts, now);
+            step.requeue_at = [step.requeue_at, jobs.requeue_at, Some(now.after(DEPLOYMENT_POLL_INTERVAL))]
+                .into_iter()
+                .flatten()
+                .min();
+            writes = self.allocate(&world, &hosts, step.changes.clone(), now).await?;
+        }
+        let readdressed = self.with_stable_addresses(&world, &writes, now).await?;
+        writes.extend(readdressed.iter().cloned().map(hosting_store::ProjectWrite::PutNetwork));
+        let services: Vec<_> = world.services.iter().map(|service| service.id.clone()).collect();
+        self.remember_waits(&services, step.waits);
+        self.remember_unplaced(id, step.unplaced, changes);
+        if writes.is_empty() {
+            let until = step.requeue_at.map(|at| until(now, at));
+            // No event reports that a host has gone offline, so poll during a deployment.
+            let poll_interval = world.deployment.is_some().then_some(DEPLOYMENT_POLL_INTERVAL);
+            return Ok(StepResult::Wait(until.into_iter().chain(poll_interval).min()));
+        }
+        log_changes(&world, &step.changes);
+        let entries = audit_entries(&world, &step.changes, now);
+        let mut affected_hosts = hosts_affected_by(&world, &step.changes);
+        affected_hosts.extend(readdressed.into_iter().map(|it| it.host_id));
+        let state = step.changes.iter().find_map(|change| match change {
+            Change::Deployment { state, .. } => Some(*state),
+            _ => None,
+        });
+        let expected = Expected::OneOf(vec![world.project.version]);
+        match self.store.write_steps(id.clone(), expected, writes, entries, now).await {
+            Ok(()) => {}
+            Err(StoreError::Changed(_)) => return Ok(StepResult::Continue),
+            Err(error) => return Err(error),
+        }
+        self.ingress.project_changed(id);
+        state.into_iter().for_each(|state| self.outcomes.record(state));
+        self.hub.projects_changed([world.project.name.clone()]);
+        let refreshed = self.refresh_topology(None).await;
+        affected_hosts.iter().for_each(|host| self.live.state_changed(host));
+        refreshed.map(|()| StepResult::Continue)
+    }
+}
+
+enum StepResult {
+    /// The step made progress; run another.
+    Continue,
+    /// Nothing to do until an event occurs or this delay elapses.
+    Wait(Option<Duration>),
+}
+
+fn until(now: UnixMillis, at: UnixMillis) -> Duration {
+    // Round up, so that the deadline has passed at the next reconcile.
+    Duration::from_millis(u64::try_from(at.0.saturating_sub(now.0)).unwrap_or(0).saturating_add(1))
+}
+
+/// Returns the hosts that the changes affect.
+fn hosts_affected_by(world: &ProjectSnapshot, changes: &[Change]) -> BTreeSet<HostId> {
+    let mut hosts = BTreeSet::new();
+    for change in changes {
+        match change {
+            Change::Add { host_id, .. } | Change::RecordVolume { host_id, .. } => {
+                hosts.insert(host_id.clone());
+            }
+            Change::Phase { replica_id, .. }
+            | Change::Adopt { replica_id, .. }
+            | Change::Forget(replica_id) => {
+                hosts.extend(world.replica(replica_id).map(|replica| replica.host_id.clone()));
+            }
+            Change::ReleaseSubnet { network_id, .. } => {
+                let place = world.networks.iter().find(|place| place.id == *network_id);
+                hosts.extend(place.map(|place| place.host_id.clone()));
+            }
+            // Open ports are derived from the desired releases.
+            Change::Item { .. } | Change::Canary { .. } => {}
+            Change::PinImage { .. } | Change::Deployment { .. } | Change::EndAdoption { .. } => {
+                hosts.extend(world.hosts().into_iter().cloned())
+            }
+        }
+    }
+    hosts
+}
+
+/// Returns audit entries for a deployment's automatic state changes.
+fn audit_entries(world: &ProjectSnapshot, changes: &[Change], now: UnixMillis) -> Vec<AuditEntry> {
+    let Some(deployment) = &world.deployment else { return Vec::new() };
+    let entry = |change: &Change| {
+        let Change::Deployment { state, reason } = change else { return None };
+        let action = match state {
+            DeploymentState::Done => "deployment.done",
+            DeploymentState::RollingBack => "deployment.fail",
+            DeploymentState::RolledBack => "deployment.rolled-back",
+            DeploymentState::Running | DeploymentState::Superseded => return None,
+        };
+        let before = json!({"state": deployment.state.as_str()});
+        let mut after = json!({"state": state.as_str(), "project": world.project.name});
+        if let Some(reason) = reason {
+            after["reason"] = first_line(reason).into();
+        }
+        let entry = AuditEntry::of_system(now, action, format!("deployment/{}", deployment.id.0));
+        Some(entry.with(Some(before), Some(after)))
+    };
+    changes.iter().filter_map(entry).collect()
+}
+
+/// Any further lines of a reason are container output.
+fn first_line(reason: &str) -> &str {
+    reason.lines().next().unwrap_or_default()
+}
+
+/// Logs the changes that matter to operators.
+fn log_changes(world: &ProjectSnapshot, changes: &[Change]) {
+    let project = &world.project.name;
+    for change in changes {
+        if let Change::ReleaseSubnet { reason, .. } = change {
+            tracing::warn!(project, "assigning a new subnet to a network of {project}: {reason}");
+        }
+        if let Change::Deployment { state, reason } = change {
+            let number = world.deployment.as_ref().map_or(0, |it| it.id.0);
+            match state {
+                DeploymentState::RollingBack => {
+                    // Log only the first line, so that a container cannot forge log lines.
+                    let reason = reason.as_deref().map(first_line).unwrap_or_default();
+                    tracing::warn!(
+                        project,
+                        number,
+                        "deployment {number} of {project} is rolling back: {reason}"
+                    );
+                }
+                state => {
+                    let state = state.as_str();
+                    tracing::info!(project, number, "deployment {number} of {project} is {state}");
+                }
+            }
+        }
+    }
+}

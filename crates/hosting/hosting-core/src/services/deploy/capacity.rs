@@ -1,0 +1,82 @@
+//! Finds capacity for all new replicas of a plan, so that a plan that cannot fit is refused before anything changes.
+
+use host_proto::id::HostId;
+use hosting_model::hosting::{Phase, ProjectSnapshot, Release, Service};
+use hosting_model::service::Order;
+use scheduler::capacity::remaining_capacity;
+use scheduler::{HostView, Refusal, place};
+
+/// The hosts of a service's new replicas.
+pub(super) struct ChosenHosts {
+    /// One entry for each replica that fits.
+    pub(super) hosts: Vec<HostId>,
+    /// Whether the project's current hosts were sufficient.
+    pub(super) fits_current_hosts: bool,
+    /// Why the next replica could not be placed.
+    pub(super) refusal: Option<String>,
+}
+
+/// Places `count` replicas. With none, it still checks that a host could take one.
+pub(super) fn choose(
+    world: &ProjectSnapshot,
+    service: &Service,
+    release: &Release,
+    hosts: &[HostView],
+    count: usize,
+) -> ChosenHosts {
+    let mut chosen = ChosenHosts { hosts: Vec::new(), fits_current_hosts: true, refusal: None };
+    while chosen.hosts.len() < count.max(1) {
+        let placed = place(world, service, release, hosts, &chosen.hosts);
+        chosen.fits_current_hosts &= placed.fits_current_hosts;
+        let Some(view) = hosts.iter().find(|it| Some(&it.host.id) == placed.host.as_ref()) else {
+            let is_full = placed.refusals.values().any(|it| matches!(it, Refusal::NetworkFull { .. }));
+            chosen.refusal = (count > 0 || !is_full).then(|| placed.failure_reason());
+            break;
+        };
+        // Without a spread, a host takes replicas until it is full.
+        let fit = match release.spec.placement.spread {
+            Some(_) => 1,
+            None => remaining_capacity(world, service, release, view).map_or(count, |it| it.free),
+        };
+        let taken = fit.min(count.saturating_sub(chosen.hosts.len())).max(1);
+        chosen.hosts.extend(std::iter::repeat_n(view.host.id.clone(), taken));
+    }
+    chosen
+}
+
+/// Reserves addresses for replicas on these hosts, so that later services see the reduced capacity.
+pub(super) fn reserve(hosts: &mut [HostView], release: &Release, replicas: &[HostId]) {
+    for view in hosts {
+        let count = replicas.iter().filter(|it| **it == view.host.id).count();
+        for network in &release.spec.shared.networks {
+            *view.blocks.planned.entry(network.name.clone()).or_default() += count;
+        }
+    }
+}
+
+/// A stop-first update on an adopting host would take the old replica out of service and never start the new one.
+pub(super) fn blocked_by_adopting(
+    world: &ProjectSnapshot,
+    service: &Service,
+    release: &Release,
+    hosts: &[HostView],
+) -> Option<String> {
+    let wanted = world.services.iter().filter_map(|it| world.desired(it).release);
+    if scheduler::storage::order(world, release, wanted) == Order::StartFirst
+        && !scheduler::anonymous::in_use(world, service)
+    {
+        return None;
+    }
+    let is_replaced = |it: &Release| it.container_hash != release.container_hash;
+    let mut old = world.replicas_of(&service.id).filter(|it| {
+        it.phase == Phase::Serving && it.has_container() && world.release_of(it).is_some_and(is_replaced)
+    });
+    let host = &old
+        .find_map(|it| hosts.iter().find(|view| view.host.id == it.host_id && view.host.adopting))?
+        .host
+        .name;
+    Some(format!(
+        "its update stops the old replica first, but {host} removes nothing after a server restore; run muster hosts set \
+         {host} --adopting=false"
+    ))
+}

@@ -1,0 +1,277 @@
+//! Deployments that need no Compose files: rollback, scaling and removal.
+
+use hosting_model::hosting::{
+    Deployment, DeploymentState, Project, ProjectSnapshot, Release, Replica, Service,
+};
+use hosting_model::service::{MAX_REPLICAS, NetworkSpec, Scale};
+use hosting_store::ProjectWrite;
+use scheduler::storage::rollback_conflict;
+use server_base::clock;
+use store::{AuditEntry, Expected, StoreError};
+
+use super::planner::compare_releases;
+use super::{Change, DeployError, DeploymentPlan, ServicePlan, Services, new_release};
+
+/// Maximum attempts to plan a removal while the project changes concurrently.
+const MAX_ATTEMPTS: u32 = 10;
+
+impl Services {
+    /// Plans a rollback. The default target is the last successful release with replicas before the current one.
+    pub async fn plan_rollback(
+        &self,
+        project: &str,
+        service: &str,
+        to: Option<u32>,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let (world, service) = self.find(project, service).await?;
+        let current = service.current.as_ref().and_then(|id| world.releases.get(id));
+        let releases = self.store.releases(service.id.clone(), 1000).await?;
+        let target = match (to, current) {
+            (Some(number), _) => releases.into_iter().find(|it| it.number == number),
+            (None, current) => {
+                let successful = self.store.good_releases(service.id.clone()).await?;
+                let before = current.map_or(u32::MAX, |current| current.number);
+                // A release without replicas never served traffic.
+                let served = |it: &Release| successful.contains(&it.id) && it.spec.scale.count() > 0;
+                releases.into_iter().find(|it| it.number < before && served(it))
+            }
+        };
+        let target = target.ok_or_else(|| {
+            let name = &service.name;
+            DeployError::NotFound(match to {
+                Some(number) => format!(
+                    "{project}/{name} has no release {number}; see muster services releases {project}/{name}"
+                ),
+                None => format!(
+                    "{project}/{name} has no earlier successful release; deploy different files, or \
+                     choose a release from muster services releases {project}/{name}"
+                ),
+            })
+        })?;
+        // Equal hashes would keep the running containers although the tag has moved since.
+        let pins = &target.spec.image_pins;
+        let retagged = current.filter(|it| {
+            it.spec.container.image == target.spec.container.image
+                && pins.iter().any(|(scope, pin)| it.spec.image_pins.get(scope) != Some(pin))
+        });
+        let note = retagged.map(|_| {
+            format!("image {} as it was in release {}", target.spec.container.image.short(), target.number)
+        });
+        let is_copy = retagged.is_some_and(|it| it.container_hash == target.container_hash);
+        let mut target = target;
+        if is_copy {
+            target = new_release(&service.id, target.spec, target.files, clock::now())?;
+            target.container_hash = format!("{}-{}", target.container_hash, target.id);
+        }
+        let (change, mut changes) =
+            current.map_or((Change::New, Vec::new()), |it| compare_releases(it, &target, false));
+        changes.extend(note);
+        let conflict = network_conflict(&world, &service, &target)
+            .or_else(|| rollback_conflict(&world, &service, &target));
+        let planned = service_plan(&world, &service, Some(target), is_copy, (change, changes));
+        let mut plan = self.plan_for_services(world, vec![planned]).await?;
+        plan.refusals.extend(conflict);
+        Ok(plan)
+    }
+
+    /// Plans a change of the replica count.
+    pub async fn plan_scale(
+        &self,
+        project: &str,
+        service: &str,
+        count: u32,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let (world, service, current) = self.find_with_current_release(project, service).await?;
+        if count > MAX_REPLICAS {
+            return Err(DeployError::Input(format!("a service can have at most {MAX_REPLICAS} replicas")));
+        }
+        if current.spec.scale == Scale::Singleton && count > 1 {
+            return Err(DeployError::Input(format!(
+                "{} is a singleton and cannot have more than one replica",
+                service.name
+            )));
+        }
+        if count > 1 && current.spec.container.networks.iter().any(|it| it.ipv4_address.is_some()) {
+            return Err(DeployError::Input(format!(
+                "{} has a fixed ipv4_address, which only one replica can use",
+                service.name
+            )));
+        }
+        let scale = match current.spec.scale {
+            Scale::Global => {
+                return Err(DeployError::Input(format!(
+                    "{} runs once on every host; change deploy.mode to scale it",
+                    service.name
+                )));
+            }
+            Scale::Singleton if count == 1 => Scale::Singleton,
+            Scale::Singleton | Scale::Replicas { .. } => Scale::Replicas { count },
+        };
+        self.plan_rescale(world, &service, &current, scale).await
+    }
+
+    /// Plans the removal of a service, or of all services of a project.
+    pub async fn plan_removal(
+        &self,
+        project: &str,
+        service: Option<&str>,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let found = self.store.project(project).await?;
+        let world = found.ok_or_else(|| DeployError::NotFound(format!("there is no project {project}")))?;
+        if let Some(name) = service {
+            world.service(name).ok_or_else(|| no_service(project, name))?;
+        }
+        let removed = world.services.iter().filter(|it| service.is_none_or(|name| name == it.name));
+        // Replicas that only await removal on an offline host do not need another deployment.
+        let removed = removed.filter(|it| {
+            let in_progress =
+                world.deployment.iter().flat_map(|it| &it.items).any(|item| item.service_id == it.id);
+            in_progress || it.current.is_some() || world.replicas_of(&it.id).any(Replica::is_active)
+        });
+        let planned: Vec<_> =
+            removed.map(|it| service_plan(&world, it, None, false, (Change::Removed, Vec::new()))).collect();
+        if service.is_some() {
+            return self.plan_for_services(world, planned).await;
+        }
+        // Supersede any running deployment: a project can be removed even if that deployment is stuck.
+        Ok(DeploymentPlan::new(world.project, planned))
+    }
+
+    /// Starts removing a project. Returns `None` if nothing has to stop. Retries if the controller concurrently updates
+    /// a running deployment.
+    pub async fn begin_removal(
+        &self,
+        project: &str,
+        author: &str,
+        entry: &AuditEntry,
+    ) -> Result<Option<Deployment>, DeployError> {
+        let mut attempts = 0;
+        loop {
+            let plan = self.plan_removal(project, None).await?;
+            attempts += 1;
+            match self.start_planned(&plan, author, "remove the project", entry).await {
+                Err(DeployError::Store(StoreError::Changed(_))) if attempts < MAX_ATTEMPTS => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Starts a planned deployment. Returns `None` if there is nothing to do.
+    pub async fn start_planned(
+        &self,
+        plan: &DeploymentPlan,
+        author: &str,
+        message: &str,
+        entry: &AuditEntry,
+    ) -> Result<Option<Deployment>, DeployError> {
+        if !plan.refusals.is_empty() {
+            return Err(DeployError::Refused(plan.refusals.clone()));
+        }
+        if plan.is_noop() {
+            return Ok(None);
+        }
+        self.start_deployment(plan, None, author, message, entry).await.map(Some)
+    }
+
+    /// Marks a project's volumes for deletion, including their data, once they are no longer in use.
+    pub async fn mark_volumes_for_deletion(
+        &self,
+        world: &ProjectSnapshot,
+        entry: &AuditEntry,
+    ) -> Result<(), DeployError> {
+        let deletions: Vec<_> =
+            world.volumes.iter().map(|it| ProjectWrite::MarkVolumeForDeletion(it.id.clone())).collect();
+        if deletions.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<&str> = world.volumes.iter().map(|it| it.spec.name.as_str()).collect();
+        tracing::warn!(user = %entry.actor.name, "deleting volumes {} of {}",
+            names.join(", "), world.project.name);
+        let project = world.project.id.clone();
+        self.store.write_steps(project, Expected::Any, deletions, Vec::new(), clock::now()).await?;
+        world.volumes.iter().for_each(|it| self.live.state_changed(&it.host_id));
+        Ok(())
+    }
+
+    pub async fn find(
+        &self,
+        project: &str,
+        service: &str,
+    ) -> Result<(ProjectSnapshot, Service), DeployError> {
+        let world = self.store.project(project).await?.ok_or_else(|| no_service(project, service))?;
+        let found = world.service(service).cloned().ok_or_else(|| no_service(project, service))?;
+        Ok((world, found))
+    }
+
+    pub(super) async fn plan_for_services(
+        &self,
+        world: ProjectSnapshot,
+        planned: Vec<ServicePlan>,
+    ) -> Result<DeploymentPlan, DeployError> {
+        let project: Project = world.project.clone();
+        let mut plan = DeploymentPlan::new(project, planned);
+        if let Some(deployment) = &world.deployment {
+            let (number, state) = (deployment.id.0, deployment.state.as_str());
+            let abort = match deployment.state {
+                DeploymentState::Running => format!(", or abort it: muster deployments abort {number}"),
+                _ => String::new(),
+            };
+            plan.refusals.push(format!(
+                "deployment {number} of {} is {state}; wait for it to finish{abort}",
+                plan.project.name
+            ));
+        }
+        Ok(self.place_plan(plan, &world).await?)
+    }
+}
+
+/// Checks whether a release conflicts with the other services' current releases: if they disagree on whether a shared
+/// network is internal, one side would get the wrong isolation.
+fn network_conflict(world: &ProjectSnapshot, service: &Service, target: &Release) -> Option<String> {
+    let others = world.services.iter().filter(|it| it.id != service.id);
+    let others =
+        others.filter_map(|it| Some((it, it.current.as_ref().and_then(|id| world.releases.get(id))?)));
+    for (other, release) in others {
+        let shared = &release.spec.shared;
+        let differs =
+            |it: &&NetworkSpec| shared.network(&it.name).is_some_and(|theirs| theirs.internal != it.internal);
+        let Some(network) = target.spec.shared.networks.iter().find(differs) else { continue };
+        let (isolated, open) = if network.internal { (service, other) } else { (other, service) };
+        let (name, number, network) = (&service.name, target.number, &network.name);
+        return Some(format!(
+            "{name}: release {number} would make network {network} internal for {} but not for {}; deploy \
+             files that define it consistently",
+            isolated.name, open.name
+        ));
+    }
+    None
+}
+
+fn no_service(project: &str, service: &str) -> DeployError {
+    DeployError::NotFound(format!("there is no service {project}/{service}"))
+}
+
+pub(super) fn service_plan(
+    world: &ProjectSnapshot,
+    service: &Service,
+    release: Option<Release>,
+    is_new_release: bool,
+    (change, changes): (Change, Vec<String>),
+) -> ServicePlan {
+    let current = service.current.as_ref().and_then(|id| world.releases.get(id));
+    ServicePlan {
+        service: service.clone(),
+        is_new_service: false,
+        release,
+        is_new_release,
+        change,
+        changes,
+        before: current.map_or(0, |it| it.spec.scale.count()),
+        hosts: Vec::new(),
+        spread: None,
+        starts_on: Vec::new(),
+        stop_first: false,
+        canary: Vec::new(),
+        adopted: Vec::new(),
+    }
+}

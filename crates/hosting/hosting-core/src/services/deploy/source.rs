@@ -1,0 +1,286 @@
+//! The source of a deployment: the request that started it, stored so that it can be exported and deployed again.
+//! Project variables are kept apart from the request's own, which they override.
+
+use std::collections::BTreeMap;
+
+use compose::SecretSource;
+use hosting_api::services::source::{ProjectSource, Redeploy};
+use hosting_api::services::{Deploy, TextFile};
+use hosting_model::hosting::DeploymentId;
+use hosting_store::project_sources::{NewSource, StoredSource, VariableChanges};
+use serde::{Deserialize, Serialize};
+use store::StoreError;
+
+use super::{DeployError, Services, ValidatedDeployment, host_access};
+
+/// Maximum number of variables per project.
+const MAX_VARIABLES: usize = 1000;
+/// Maximum total size of their names and values, in bytes.
+const MAX_VARIABLE_BYTES: usize = 1 << 20;
+
+/// The stored document.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Source {
+    pub request: Deploy,
+    /// The project's variables at the time.
+    project_variables: BTreeMap<String, String>,
+    /// Variables that hold the content of a secret.
+    secret_variables: Vec<String>,
+    /// Built images by the fingerprint of their inputs. They outlast the records of their builds.
+    pub images: BTreeMap<String, String>,
+    #[serde(skip)]
+    changes: VariableChanges,
+}
+
+impl Source {
+    /// Returns the request with the project's variables applied.
+    pub fn effective(&self) -> Deploy {
+        let mut request = self.request.clone();
+        request.variables.extend(self.project_variables.clone());
+        request
+    }
+
+    /// Serializes the source, omitting options that apply to a single deployment.
+    pub(super) fn to_store(&self) -> Result<NewSource, StoreError> {
+        let mut stored = self.clone();
+        let request = &mut stored.request;
+        request.message = String::new();
+        request.force = false;
+        request.adopt = None;
+        request.allow_host_access = false;
+        request.keep_host_access = false;
+
+        let mut blobs = Vec::new();
+        if let Some(build) = &mut request.build {
+            build.no_cache = false;
+            build.pull = false;
+            build.ids = Vec::new();
+            blobs.extend(build.services.values().flat_map(|it| it.contexts.values().flatten().cloned()));
+        }
+        let text = serde_json::to_string(&stored).map_err(|_| StoreError::Corrupt("source"))?;
+        Ok(NewSource { text, blobs, variables: self.changes.clone() })
+    }
+
+    fn parse(stored: &StoredSource) -> Result<Self, StoreError> {
+        if stored.complete {
+            return serde_json::from_str(&stored.text).map_err(|_| StoreError::Corrupt("source"));
+        }
+        let mut source = Self::default();
+        source.request.files.push(TextFile { name: "compose.yaml".to_owned(), text: stored.text.clone() });
+        Ok(source)
+    }
+
+    /// Applies the overrides in a redeploy request.
+    fn overlay(&mut self, body: &Deploy) {
+        let request = &mut self.request;
+        if !body.files.is_empty() {
+            request.files.clone_from(&body.files);
+        }
+        if !body.profiles.is_empty() {
+            request.profiles.clone_from(&body.profiles);
+        }
+        request.variables.extend(body.variables.clone());
+        request.env_files.extend(body.env_files.clone());
+        request.secret_files.extend(body.secret_files.clone());
+        request.config_files.extend(body.config_files.clone());
+        request.uploads.extend(body.uploads.clone());
+        request.upload_files.retain(|path, _| !body.uploads.contains_key(path));
+        request.upload_files.extend(body.upload_files.clone());
+        request.message = body.message.clone();
+        request.force = body.force;
+        request.allow_host_access = body.allow_host_access;
+        request.keep_host_access = true;
+
+        if let Some((build, requested)) = request.build.as_mut().zip(body.build.as_ref()) {
+            build.services.extend(requested.services.clone());
+            build.no_cache = requested.no_cache;
+            build.pull = requested.pull;
+            build.ids = requested.ids.clone();
+            if requested.no_cache || requested.pull {
+                self.images.clear();
+            }
+        }
+    }
+
+    fn warnings(&self, is_redeploy: bool) -> Vec<String> {
+        let request = &self.request;
+        let overridden = request.variables.iter().filter(|(name, value)| {
+            !is_redeploy
+                && self.project_variables.get(*name).is_some_and(|project_value| project_value != *value)
+        });
+        let texts = || request.files.iter().map(|it| &it.text).chain(request.env_files.values());
+        let unused = self
+            .changes
+            .iter()
+            .filter(|(name, value)| value.is_some() && !texts().any(|it| it.contains(*name)));
+        let overridden = overridden
+            .map(|(name, _)| format!("the project variable {name} overrides the value sent with the files"));
+        let unused = unused.map(|(name, _)| {
+            format!("the Compose files do not use the variable {name}; refer to it as ${{{name}}}")
+        });
+        overridden.chain(unused).collect()
+    }
+}
+
+impl Services {
+    /// Parses and validates a request, together with the stored source that it refers to and the project's variables.
+    pub async fn validate_deployment(
+        &self,
+        project: &str,
+        body: &Deploy,
+    ) -> Result<ValidatedDeployment, DeployError> {
+        let mut source = match &body.redeploy {
+            Some(redeploy) => self.redeploy_source(project, redeploy, body).await?,
+            None => Source { request: body.clone(), ..Source::default() },
+        };
+        source.project_variables = self.variables_after(project, &source.changes).await?;
+        let mut request = source.effective();
+        let keep_access = request.keep_host_access && !request.allow_host_access;
+        let mut validated = ValidatedDeployment::parse(project, &request)?;
+        if let Some(world) = if keep_access { self.store.project(project).await? } else { None } {
+            request.allow_host_access = true;
+            let allowed = ValidatedDeployment::parse(project, &request)?;
+            if host_access::is_already_granted(&world, &allowed.compose) {
+                validated = allowed;
+            }
+        }
+        let builds = validated.compose.services.iter().filter_map(|it| it.build.as_ref());
+        let secrets = validated.compose.secrets.iter().map(|it| &it.source);
+        for secret in secrets.chain(builds.flat_map(|it| it.secrets.values())) {
+            if let SecretSource::Variable(name) = secret
+                && !source.secret_variables.contains(name)
+            {
+                source.secret_variables.push(name.clone());
+            }
+        }
+        validated.warnings = source.warnings(body.redeploy.is_some());
+        validated.source = source;
+        Ok(validated)
+    }
+
+    async fn redeploy_source(
+        &self,
+        project: &str,
+        redeploy: &Redeploy,
+        body: &Deploy,
+    ) -> Result<Source, DeployError> {
+        if body.adopt.is_some() {
+            return Err(DeployError::Input("adopt and redeploy cannot be combined".to_owned()));
+        }
+        let stored = self.stored_source(project, redeploy.deployment.as_deref()).await?;
+        if !stored.complete {
+            return Err(DeployError::Refused(vec![format!(
+                "{project} was deployed by a version that did not keep its variables and other files; run muster \
+                 deploy with its files once"
+            )]));
+        }
+        let mut source = Source::parse(&stored)?;
+        source.overlay(body);
+        source.changes.clone_from(&redeploy.variables);
+        Ok(source)
+    }
+
+    async fn stored_source(
+        &self,
+        project: &str,
+        deployment: Option<&str>,
+    ) -> Result<StoredSource, DeployError> {
+        let world = self.store.project(project).await?;
+        let id =
+            world.ok_or_else(|| DeployError::NotFound(format!("there is no project {project}")))?.project.id;
+        let Some(text) = deployment else {
+            let found = self.store.project_source(id, None).await?;
+            return found
+                .ok_or_else(|| DeployError::NotFound(format!("{project} has not been deployed yet")));
+        };
+        let found = match text.parse() {
+            Ok(number) => self.store.deployment(DeploymentId(number)).await?,
+            Err(_) => None,
+        };
+        let deployment = found
+            .filter(|it| it.project_id == id)
+            .ok_or_else(|| DeployError::NotFound(format!("{project} has no deployment {text}")))?;
+        self.store.project_source(id, Some(deployment.id)).await?.ok_or_else(|| {
+            DeployError::NotFound(format!(
+                "the files of deployment {text} were not kept; omit it for the latest"
+            ))
+        })
+    }
+
+    /// Validates `changes` and returns the project's variables with them applied.
+    pub async fn variables_after(
+        &self,
+        project: &str,
+        changes: &VariableChanges,
+    ) -> Result<BTreeMap<String, String>, DeployError> {
+        let stored = self.store.project_variables(project.to_owned()).await?;
+        let mut all: BTreeMap<_, _> = stored.into_iter().map(|it| (it.name, it.value)).collect();
+        for (name, value) in changes {
+            let is_name = name.starts_with(|it: char| !it.is_ascii_digit())
+                && name.len() <= 200
+                && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_');
+            if !is_name {
+                return Err(DeployError::Input(format!(
+                    "invalid variable name {name:?}; use up to 200 letters, digits and underscores, with no digit first"
+                )));
+            }
+            match value {
+                Some(value) if value.contains('\0') => {
+                    return Err(DeployError::Input(format!("the value of {name} contains a NUL character")));
+                }
+                Some(value) => all.insert(name.clone(), value.clone()),
+                None => all.remove(name),
+            };
+        }
+        let bytes: usize = all.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if !changes.is_empty() && (all.len() > MAX_VARIABLES || bytes > MAX_VARIABLE_BYTES) {
+            let text = format!("a project can have at most {MAX_VARIABLES} variables, of 1 MiB in total");
+            return Err(DeployError::Input(text));
+        }
+        Ok(all)
+    }
+
+    /// Exports a stored source, without the contents of secrets.
+    pub async fn export(
+        &self,
+        project: &str,
+        deployment: Option<&str>,
+    ) -> Result<ProjectSource, DeployError> {
+        let stored = self.stored_source(project, deployment).await?;
+        let source = Source::parse(&stored)?;
+        let mut request = source.effective();
+        let mut out = ProjectSource::default();
+        for name in &source.secret_variables {
+            out.omitted.extend(request.variables.remove(name).map(|_| format!("secret variable {name}")));
+        }
+        out.omitted.extend(request.secret_files.keys().map(|path| format!("secret file {path}")));
+        out.omitted.extend(request.uploads.keys().map(|path| format!("upload {path}")));
+        let built =
+            request.build.iter().flat_map(|it| &it.services).filter(|(_, it)| !it.contexts.is_empty());
+        out.omitted.extend(built.map(|(service, _)| format!("build context of {service}")));
+        out.project = project.to_owned();
+        out.complete = stored.complete;
+        out.deployment = stored.deployment.map(|it| it.0.to_string());
+        out.files = request.files;
+        out.variables = request.variables;
+        out.profiles = request.profiles;
+        out.env_files = request.env_files;
+        out.config_files = request.config_files;
+
+        Ok(out)
+    }
+
+    /// Stores the source of a no-op deployment, if it differs from the current one.
+    pub(super) async fn store_noop_source(
+        &self,
+        project: &host_proto::id::ProjectId,
+        source: NewSource,
+        entry: &store::AuditEntry,
+    ) -> Result<(), StoreError> {
+        let current = self.store.project_source(project.clone(), None).await?;
+        if source.variables.is_empty() && current.is_some_and(|it| it.text == source.text) {
+            return Ok(());
+        }
+        self.store.put_project_source(project.clone(), source, entry.clone()).await
+    }
+}

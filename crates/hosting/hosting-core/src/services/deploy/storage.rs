@@ -1,0 +1,152 @@
+//! Storage planning: adoption from Docker Compose, directories used in place, and volume checks.
+
+use std::collections::BTreeSet;
+
+use compose::Service;
+use hosting_api::adoption::Adopt;
+use hosting_model::hosting::ProjectSnapshot;
+use hosting_model::service::{Mount, MountSource, Order, SharedResources};
+use hosting_store::ProjectWrite;
+use scheduler::HostView;
+use scheduler::storage::{Proposed, order, review};
+use server_base::clock;
+use store::StoreError;
+
+use super::{Change, DeployError, DeploymentPlan, Services};
+use crate::services::allocate::{random, volume_place};
+use crate::services::views::HostViewQuery;
+
+impl Services {
+    /// Adds the volumes and directories of a Compose project to `world`. Returns the writes that record them, and the
+    /// plan's destructive lines.
+    pub(super) async fn adopt(
+        &self,
+        world: &mut ProjectSnapshot,
+        adopt: &Adopt,
+        services: &[Service],
+    ) -> Result<(Vec<ProjectWrite>, Vec<String>), DeployError> {
+        let unknown =
+            || DeployError::NotFound(format!("host {:?} not found; see muster hosts list", adopt.host));
+        let host = self.store.host(adopt.host.as_str()).await?.ok_or_else(unknown)?;
+        let host_query =
+            HostViewQuery { project: &world.project.id, hosts: Some([host.id.clone()].into()), ports: false };
+        let view = self.host_views(&host_query).await?.pop().ok_or_else(unknown)?;
+        let request = scheduler::adoption::Request {
+            id: hex::encode(random::<8>()?),
+            view: &view,
+            compose_project: &adopt.project,
+            directory: adopt.directory.as_deref(),
+            services: services.iter().map(|it| (it.name.as_str(), &it.spec)).collect(),
+        };
+        let adopted = scheduler::adoption::plan(world, &request)
+            .map_err(|reason| DeployError::Refused(vec![reason]))?;
+        let mut writes = vec![ProjectWrite::Adoption(Some(adopted.adoption.clone()))];
+        world.adoption = Some(adopted.adoption);
+        for spec in adopted.volumes {
+            let place = volume_place(world, host.id.clone(), spec, clock::now())?;
+            writes.push(ProjectWrite::PutVolume(place.clone()));
+            world.volumes.push(place);
+        }
+        Ok((writes, adopted.destructive))
+    }
+
+    /// Adds the deployment's effects on data to the plan.
+    pub(super) async fn review_storage(
+        &self,
+        plan: &mut DeploymentPlan,
+        world: &ProjectSnapshot,
+        hosts: &[HostView],
+    ) -> Result<(), StoreError> {
+        let changed = plan.planned.iter().filter(|it| it.change != Change::Unchanged);
+        let proposed = changed.map(|it| Proposed {
+            service: &it.service,
+            release: it.release.as_ref(),
+            hosts: hosts.iter().filter(|view| it.starts_on.contains(&view.host.id)).collect(),
+        });
+        let proposed: Vec<Proposed<'_>> = proposed.collect();
+        let stateful =
+            proposed.iter().filter(|it| it.release.is_some_and(|it| it.spec.container.has_volume()));
+        let mut neighbours = Vec::new();
+        let has_compose_project = |view: &&HostView| {
+            view.inventory.iter().any(|it| it.of_project(&world.project.name).next().is_some())
+        };
+        let relevant =
+            stateful.flat_map(|it| it.hosts.iter().copied()).chain(hosts.iter().filter(has_compose_project));
+        for host in relevant.map(|view| view.host.id.clone()).collect::<BTreeSet<_>>() {
+            neighbours.extend(self.store.projects_on(host).await?);
+        }
+        let mut findings = review(world, &proposed, hosts, &neighbours);
+        let releases = plan.planned.iter().flat_map(|it| &it.release);
+        let forced = |it: &&hosting_model::hosting::Release| {
+            order(world, it, releases.clone()) != it.spec.update.order
+        };
+        let forced: Vec<_> = releases.clone().filter(forced).map(|it| it.service_id.clone()).collect();
+        for planned in plan.planned.iter_mut().filter(|it| forced.contains(&it.service.id)) {
+            planned.stop_first = true;
+            findings.warnings.extend((planned.change == Change::Changed).then(|| {
+                format!(
+                    "{}: updated stop-first, because it is the only writer of its data; set x-muster.share_volumes to let two replicas write",
+                    planned.service.name
+                )
+            }));
+        }
+        plan.destructive.append(&mut findings.destructive);
+        plan.warnings.append(&mut findings.warnings);
+        plan.refusals.append(&mut findings.refusals);
+        Ok(())
+    }
+}
+
+/// Turns adopted relative bind mounts into host paths. Adopting the project implies consent to that host access.
+pub(super) fn use_in_place(world: &ProjectSnapshot, services: &mut [Service]) {
+    let Some(adoption) = &world.adoption else { return };
+    for Service { spec, explicit_order, .. } in services {
+        let mut in_place = false;
+        for mount in &mut spec.container.mounts {
+            let Some((subpath, path)) =
+                mount.bind_subpath().and_then(|it| Some((it, adoption.host_path(it)?)))
+            else {
+                continue;
+            };
+            spec.container.uploads.remove(subpath);
+            // An adopted directory that is missing is an error, not a reason to start empty.
+            let create = !adoption.paths.contains_key(subpath);
+            *mount =
+                Mount::new(mount.target.clone(), MountSource::HostPath { path, create }, mount.read_only);
+            in_place = true;
+        }
+        if in_place {
+            spec.host_access = true;
+            spec.shared =
+                SharedResources::of(&spec.container, &world.project.networks, &world.project.volumes);
+            if !*explicit_order {
+                spec.update.order = Order::StopFirst;
+            }
+        }
+    }
+}
+
+/// Describes what a service adopts from Docker Compose, for the plan.
+pub(super) fn describe(world: &ProjectSnapshot, service: &Service) -> Vec<String> {
+    let Some(adoption) = &world.adoption else { return Vec::new() };
+    let line = |mount: &Mount| match &mount.source {
+        MountSource::HostPath { path, .. } if adoption.contains(path) => {
+            Some(format!("{path}: used in place, not uploaded"))
+        }
+        MountSource::Volume { volume, .. } if adoption.pending.is_some() => {
+            let (_, name) =
+                world.volumes.iter().find(|it| it.spec.name == *volume)?.spec.engine_name.as_ref()?;
+            Some(format!("volume {volume}: the existing volume {name}"))
+        }
+        _ => None,
+    };
+    let anonymous = world.volumes.iter().filter(|_| adoption.pending.is_some()).filter_map(|it| {
+        let (number, target) =
+            it.spec.name.strip_prefix(&service.name)?.strip_prefix('-')?.split_once(':')?;
+        number
+            .parse::<u32>()
+            .is_ok()
+            .then(|| format!("{target}: the existing anonymous volume of replica {number}"))
+    });
+    service.spec.container.mounts.iter().filter_map(line).chain(anonymous).collect()
+}

@@ -1,0 +1,175 @@
+//! Job handling in the controller: loads the inputs for `scheduler::jobs` and persists its decisions.
+
+use std::collections::BTreeSet;
+
+use host_proto::id::TaskId;
+use host_proto::limits::{MAX_LAST_LINES, MAX_TEXT_CHARS};
+use host_proto::task::{JOBS, Job, Work};
+use hosting_model::hosting::{JobContainer, Phase, ProjectSnapshot, Task, TaskKind};
+use hosting_store::ProjectWrite;
+use hosting_store::tasks::{TaskFilter, TaskWrite};
+use scheduler::jobs::{JobChange, JobStep, JobWorld};
+use scheduler::{Change, HostView, Presence};
+use server_base::clock;
+use store::{Expected, StoreError};
+
+use super::Services;
+use super::views::HostViewQuery;
+
+impl Services {
+    /// Steps a project's jobs and stores the changes. Returns `None` if anything changed, so that the caller reconciles
+    /// again.
+    pub(super) async fn step_jobs(&self, world: &ProjectSnapshot) -> Result<Option<JobStep>, StoreError> {
+        let project = &world.project;
+        let filter = TaskFilter { project: Some(project.name.clone()), ..TaskFilter::default() };
+        let unfinished = TaskFilter { kinds: TaskKind::JOBS.to_vec(), unfinished: true, ..filter.clone() };
+        let mut runs = self.store.tasks(unfinished).await?;
+        let has_jobs = world.releases.values().any(|it| !it.spec.jobs.is_empty());
+        let cursors = self.store.schedule_cursors(project.id.clone()).await?;
+        if runs.is_empty() && world.jobs.is_empty() && cursors.is_empty() && !has_jobs {
+            return Ok(Some(JobStep::default()));
+        }
+        let mut deployed = BTreeSet::new();
+        if let Some(deployment) = &world.deployment {
+            let pre_deploy =
+                self.store.tasks(TaskFilter { kinds: vec![TaskKind::PreDeploy], ..filter }).await?;
+            runs.extend(pre_deploy.into_iter().filter(|it| it.outcome.is_some()));
+            for item in &deployment.items {
+                deployed.extend(self.store.good_releases(item.service_id.clone()).await?);
+            }
+        }
+        let mut hosts = Vec::new();
+        if runs.iter().any(|it| it.started_at.is_none() && it.outcome.is_none()) {
+            hosts = self.host_views(&HostViewQuery::project_hosts(world, false).all_hosts()).await?;
+            self.limit_to_job_hosts(&mut hosts);
+        }
+        let now = clock::now();
+        let jobs =
+            JobWorld { world, runs: &runs, cursors: &cursors, deployed: &deployed, hosts: &hosts, now };
+        let mut step = scheduler::jobs::step(&jobs);
+        if step.changes.is_empty() {
+            if let Some((_, run, reason)) = &mut step.failed {
+                reason.push_str(&self.last_lines(run).await?);
+            }
+            return Ok(Some(step));
+        }
+        let mut writes = Vec::new();
+        for change in step.changes {
+            writes.extend(self.job_writes(&jobs, change).await?);
+        }
+        let affected_hosts: BTreeSet<_> = writes
+            .iter()
+            .filter_map(|write| match write {
+                ProjectWrite::AddJob(job) => Some(job.replica.host_id.clone()),
+                ProjectWrite::Phase(id, _) => {
+                    world.containers().find(|it| it.id == *id).map(|it| it.host_id.clone())
+                }
+                _ => None,
+            })
+            .collect();
+        let expected = Expected::OneOf(vec![project.version]);
+        match self.store.write_steps(project.id.clone(), expected, writes, Vec::new(), now).await {
+            Ok(()) | Err(StoreError::Changed(_)) => {}
+            Err(error) => return Err(error),
+        }
+        self.tasks.changed.send_replace(());
+        self.hub.projects_changed([project.name.clone()]);
+        let refreshed = self.refresh_topology(None).await;
+        affected_hosts.iter().for_each(|host| self.live.state_changed(host));
+        refreshed.map(|()| None)
+    }
+
+    /// Returns the end of a run's output, formatted for a deployment's failure reason.
+    async fn last_lines(&self, id: &TaskId) -> Result<String, StoreError> {
+        let size = self.store.task(id.clone()).await?.map_or(0, |it| it.log_size);
+        let bytes = self.store.task_log(id.clone(), size.saturating_sub(4096)).await?;
+        let text = String::from_utf8_lossy(&bytes);
+        let mut lines: Vec<String> = text.lines().rev().take(MAX_LAST_LINES).map(str::to_owned).collect();
+        lines.iter_mut().for_each(|it| host_proto::trim::sanitize_line(it, MAX_TEXT_CHARS));
+        Ok(lines.iter().rev().flat_map(|it| ["\n  ", it]).collect())
+    }
+
+    /// Drops hosts whose agent cannot run jobs. A reconnecting host has not announced its features yet, so it is
+    /// treated as awaited.
+    fn limit_to_job_hosts(&self, hosts: &mut Vec<HostView>) {
+        hosts.retain_mut(|view| {
+            let has_hello = self.live.with(&view.host.id, |it| it.link.is_some() && it.features.is_some());
+            if !has_hello && view.presence == Presence::Online {
+                view.presence = Presence::Awaited;
+            }
+            !has_hello || self.live.supports(&view.host.id, JOBS)
+        });
+    }
+
+    async fn job_writes(
+        &self,
+        jobs: &JobWorld<'_>,
+        change: JobChange,
+    ) -> Result<Vec<ProjectWrite>, StoreError> {
+        let run = |id| jobs.runs.iter().find(|it| it.id == id).ok_or(StoreError::Missing("task"));
+        let writes = match change {
+            JobChange::Create { kind, service, name, details, outcome } => {
+                let author = jobs.world.deployment.as_ref().filter(|_| kind == TaskKind::PreDeploy);
+                let author = author.map_or("schedule", |it| &it.created_by);
+                let names = [jobs.world.project.name.as_str(), &service, &name];
+                let task =
+                    Task { details, ..Task::new(super::tasks::new_id()?, kind, names, author, jobs.now) };
+                let finish = outcome.map(|it| TaskWrite::Finish(task.id.clone(), it));
+                std::iter::once(TaskWrite::Create(Box::new(task))).chain(finish).collect()
+            }
+            JobChange::Place(id, host_id, release) => {
+                let add = Change::Add {
+                    service_id: release.service_id.clone(),
+                    release_id: release.id.clone(),
+                    // No replica has this number, so the job inherits no address.
+                    number: 0,
+                    host_id,
+                    phase: Phase::Preparing,
+                };
+                let mut world = jobs.world.clone();
+                world.releases.insert(release.id.clone(), *release);
+                return Ok(with_container(
+                    run(id)?,
+                    self.allocate(&world, jobs.hosts, vec![add], jobs.now).await?,
+                ));
+            }
+            JobChange::Start(id, replica_id) => {
+                let run = run(id)?;
+                let work = match run.kind {
+                    TaskKind::PreDeploy => Work::PreDeploy { replica_id },
+                    TaskKind::Cron => Work::Cron { replica_id },
+                    _ => Work::OneOff { replica_id },
+                };
+                let job = Job { id: run.id.clone(), log_offset: 0, timeout_ms: run.details.timeout_ms, work };
+                vec![self.start_task(&run.id, &job)?]
+            }
+            JobChange::Remove(id) => return Ok(vec![ProjectWrite::Phase(id, Phase::Removing)]),
+            JobChange::Cancel(id) => vec![TaskWrite::Cancel(id)],
+            JobChange::Finish(id, outcome) => vec![TaskWrite::Finish(id, outcome)],
+            JobChange::Checked(service, name, schedule) => vec![TaskWrite::Checked(service, name, schedule)],
+            JobChange::Unscheduled(service, name) => vec![TaskWrite::Unscheduled(service, name)],
+        };
+        Ok(writes.into_iter().map(ProjectWrite::Task).collect())
+    }
+}
+
+/// Turns the new replica among `writes` into the container of a run.
+fn with_container(run: &Task, mut writes: Vec<ProjectWrite>) -> Vec<ProjectWrite> {
+    match writes.pop() {
+        Some(ProjectWrite::AddReplica(replica)) => {
+            writes.push(ProjectWrite::Task(TaskWrite::Place(run.id.clone(), replica.host_id.clone())));
+            let job = JobContainer {
+                task_id: run.id.clone(),
+                command: run.details.command.clone(),
+                replica: *replica,
+            };
+            writes.push(ProjectWrite::AddJob(Box::new(job)));
+            writes
+        }
+        _ => {
+            let outcome =
+                host_proto::task::Outcome::failed("its host has no free address in the service's networks");
+            vec![ProjectWrite::Task(TaskWrite::Finish(run.id.clone(), outcome))]
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! Handles host reports: replica reports trigger reconciliation, item results are cached for the scheduler and the API,
+//! and host log lines are stored.
+
+use std::collections::BTreeSet;
+
+use host_proto::id::{HostId, ReplicaId, VolumeId};
+use host_proto::message::{Hello, HostLogsTail, Metrics, StateApplied};
+use host_proto::report::{ReplicaReport, ReplicaState};
+use hosting_model::hosting::Phase;
+use hosting_store::{LogBudget, TimedReport};
+use server_base::clock;
+use store::StoreError;
+
+use crate::live::DepartingReplicas;
+use crate::live::tracker::AssignedReplicas;
+use crate::services::Services;
+
+/// Maximum number of alerts kept per host.
+const MAX_ALERTS: usize = 10;
+
+impl Services {
+    /// Handles a hello by comparing what the host runs with what is assigned to it.
+    pub async fn handle_hello(&self, id: &HostId, hello: &Hello) -> Result<(), StoreError> {
+        let assigned = self.assigned_replicas(id).await?;
+        self.live.with(id, |entry| entry.state.on_connect(hello, &assigned, skew(&hello.time_at)));
+        if hello.replicas_known {
+            let reported: BTreeSet<&ReplicaId> = hello.replicas.iter().map(|it| &it.replica_id).collect();
+            self.forget_replicas(id, &assigned, assigned.keys().filter(|it| !reported.contains(it))).await?;
+        }
+        self.handle_replica_reports(id, &hello.replicas).await?;
+        if self.live.monitor().is_failed_over(id) {
+            self.invalidate_unreported(id, hello).await?;
+        }
+        self.live.with(id, |entry| entry.features = Some(hello.features.clone()));
+        Ok(())
+    }
+
+    /// A report from before an outage must not outrank the replacement, as when the host returns without its engine.
+    async fn invalidate_unreported(&self, id: &HostId, hello: &Hello) -> Result<(), StoreError> {
+        let replicas = self.store.projects_on(id.clone()).await?.into_iter().flat_map(|it| it.replicas);
+        let stale: Vec<_> = replicas
+            .filter(|it| it.host_id == *id && it.is_ready())
+            .filter(|it| hello.replicas.iter().all(|report| report.replica_id != it.id))
+            .filter_map(|it| Some(ReplicaReport { state: ReplicaState::Unknown, ..it.report? }))
+            .collect();
+        self.handle_replica_reports(id, &stale).await
+    }
+
+    /// Returns the replicas assigned to a host. Reports about other replicas are neither cached nor stored.
+    async fn assigned_replicas(&self, id: &HostId) -> Result<AssignedReplicas, StoreError> {
+        Ok(self.store.replicas_on(id.clone()).await?.into_iter().collect())
+    }
+
+    /// Handles replica status reports.
+    pub async fn handle_replica_reports(
+        &self,
+        id: &HostId,
+        reports: &[ReplicaReport],
+    ) -> Result<(), StoreError> {
+        let now = clock::now();
+        let changed_reports = self.live.changed_reports(id, reports);
+        if changed_reports.is_empty() {
+            return Ok(());
+        }
+        let assigned = self.assigned_replicas(id).await?;
+        if self
+            .live
+            .with(id, |entry| entry.state.track_unknown_replicas(changed_reports.iter().copied(), &assigned))
+        {
+            self.live.state_changed(id);
+            self.retry_unplaced();
+        }
+        let changed_reports =
+            changed_reports.into_iter().filter(|it| assigned.contains_key(&it.replica_id)).cloned();
+        let (removed, changed_reports): (Vec<_>, Vec<_>) =
+            changed_reports.partition(|it| it.state == ReplicaState::Removed);
+        self.forget_replicas(id, &assigned, removed.iter().map(|it| &it.replica_id)).await?;
+        self.live.cache_reports(id, &assigned, &changed_reports);
+        if changed_reports.is_empty() {
+            return Ok(());
+        }
+        let reports = changed_reports.into_iter().map(|report| TimedReport { report, since: now }).collect();
+        for project in self.store.report_replicas(id.clone(), reports).await? {
+            self.live.state_changed(id);
+            self.enqueue_reconcile(project);
+        }
+        self.hub.hosts_changed([id.to_string()]);
+        Ok(())
+    }
+
+    /// Handles the result of applying a desired state.
+    pub async fn handle_state_applied(&self, id: &HostId, applied: &StateApplied) -> Result<(), StoreError> {
+        let now = clock::now();
+        let stored = self.live.with(id, |entry| entry.state.inventory.clone());
+        // An agent that lists volumes without an inventory predates it, and may have replaced one that sent it.
+        let inventory_changed =
+            applied.left_volumes.is_some() && stored.as_deref() != Some(&applied.inventory);
+        if inventory_changed {
+            self.store.put_inventory(id.clone(), applied.inventory.as_ref()).await?;
+            self.live.with(id, |entry| entry.state.inventory = Some(applied.inventory.clone().into()));
+        }
+        let (changed, deleted) = self.live.with(id, |entry| {
+            let tracker = &mut entry.state;
+            (tracker.record_applied(applied, now), tracker.deleted(applied))
+        });
+        if !applied.removed.is_empty() {
+            let assigned = self.assigned_replicas(id).await?;
+            self.forget_replicas(id, &assigned, applied.removed.iter()).await?;
+        }
+        self.handle_deleted_volumes(id, deleted).await?;
+        self.forget_lost(id).await?;
+        self.handle_replica_reports(id, &applied.replicas).await?;
+        if changed || inventory_changed {
+            // Deployments depend on whether their ports could be opened.
+            self.enqueue_projects_on(id).await?;
+            // Unplaced replicas depend on which volumes the host has.
+            self.retry_unplaced();
+        }
+        self.hub.hosts_changed([id.to_string()]);
+        Ok(())
+    }
+
+    /// Handles replicas that no longer exist on the host, deleting those in `assigned` that were being removed.
+    async fn forget_replicas<'a>(
+        &self,
+        id: &HostId,
+        assigned: &AssignedReplicas,
+        absent: impl Iterator<Item = &'a ReplicaId>,
+    ) -> Result<(), StoreError> {
+        let absent: BTreeSet<_> = absent.collect();
+        self.live.with(id, |entry| entry.state.reports.retain(|replica, _| !absent.contains(replica)));
+        let removed = absent.into_iter().filter(|it| assigned.get(*it) == Some(&Phase::Removing));
+        let removed: Vec<_> = removed.cloned().collect();
+        if removed.is_empty() {
+            return Ok(());
+        }
+        let projects = self.store.confirm_replicas_removed(id.clone(), removed).await?;
+        if !projects.is_empty() {
+            // Networks that only these replicas used can be removed next.
+            self.live.state_changed(id);
+        }
+        projects.into_iter().for_each(|project| self.enqueue_reconcile(project));
+        // Their ports are free for others.
+        self.retry_unplaced();
+        Ok(())
+    }
+
+    async fn handle_deleted_volumes(&self, id: &HostId, removed: Vec<VolumeId>) -> Result<(), StoreError> {
+        if removed.is_empty() {
+            return Ok(());
+        }
+        tracing::info!(host = %id, "host {id} deleted {} volumes as requested", removed.len());
+        for project in self.store.confirm_volumes_deleted(id.clone(), removed).await? {
+            self.enqueue_reconcile(project);
+        }
+        self.live.state_changed(id);
+        Ok(())
+    }
+
+    /// Handles a recomputed desired state that equals the last one sent, although the departing replicas may differ.
+    pub async fn handle_unchanged_state(
+        &self,
+        id: &HostId,
+        number: u64,
+        departing: DepartingReplicas,
+    ) -> Result<(), StoreError> {
+        let now = clock::now();
+        if self.live.with_current_connection(id, number, |tracker| tracker.update_departing(departing, now))
+            == Some(true)
+        {
+            self.enqueue_projects_on(id).await?;
+        }
+        self.forget_lost(id).await
+    }
+
+    /// Deletes replicas that are known to be gone because a state without them was applied.
+    async fn forget_lost(&self, id: &HostId) -> Result<(), StoreError> {
+        let lost = self.live.with(id, |entry| entry.state.lost());
+        if lost.is_empty() {
+            return Ok(());
+        }
+        let assigned = self.assigned_replicas(id).await?;
+        self.forget_replicas(id, &assigned, lost.iter()).await
+    }
+
+    pub async fn enqueue_projects_on(&self, id: &HostId) -> Result<(), StoreError> {
+        for rows in self.store.projects_on(id.clone()).await? {
+            self.enqueue_reconcile(rows.project.id);
+        }
+        Ok(())
+    }
+
+    /// Handles a host's metrics report.
+    pub async fn handle_metrics(&self, id: &HostId, metrics: Metrics) -> Result<(), StoreError> {
+        if metrics.mesh.as_ref().is_some_and(|it| !it.links.is_empty() || !it.problems.is_empty()) {
+            self.hub.hosts_changed([id.to_string()]);
+        }
+        let disk_problems = |metrics: &Metrics| crate::live::disks::problems(&metrics.host.disk);
+        if self.live.with(id, |entry| {
+            entry.state.metrics.as_ref().map(disk_problems).unwrap_or_default() != disk_problems(&metrics)
+        }) {
+            self.hub.hosts_changed([id.to_string()]);
+        }
+        let engine = metrics.engine.facts.clone().filter(|_| metrics.engine.up);
+        // An agent that omits engine facts from its metrics sent them in its hello.
+        let reports_engine = engine.is_some() || !metrics.engine.up;
+        let changed = self.live.with(id, |entry| {
+            server_base::lock(&self.live.usage).report(id, &metrics, &entry.state.reports, clock::now());
+            entry.state.record_metrics(metrics);
+            let changed = reports_engine && entry.state.engine != engine;
+            if changed {
+                entry.state.engine.clone_from(&engine);
+            }
+            changed
+        });
+        if !changed {
+            return Ok(());
+        }
+        // A brief engine outage must not block placement, so the last known engine facts stay stored.
+        if let Some(engine) = engine {
+            self.store.set_host_engine(id.clone(), engine).await?;
+            self.retry_unplaced();
+        }
+        self.hub.hosts_changed([id.to_string()]);
+        Ok(())
+    }
+
+    /// Stores host log lines. Lines beyond the rate limit are dropped, and the number dropped is recorded.
+    pub async fn handle_host_log(&self, id: &HostId, tail: HostLogsTail) -> Result<(), StoreError> {
+        let now = self.live.now();
+        let count = tail.lines.len() as u64;
+        let allowed = self.live.with(id, |entry| match entry.log_limiter.available(now) {
+            0 => {
+                entry.dropped_log_lines = entry.dropped_log_lines.saturating_add(count);
+                None
+            }
+            most => Some((most, std::mem::take(&mut entry.dropped_log_lines))),
+        });
+        let Some((most, missed)) = allowed else { return Ok(()) };
+        let written =
+            self.store.add_host_log(id.clone(), tail.lines, LogBudget { max_lines: most, missed }).await?;
+        self.live.with(id, |entry| {
+            entry.log_limiter.take(now, written);
+            if written == 0 {
+                entry.dropped_log_lines = entry.dropped_log_lines.saturating_add(missed);
+            }
+        });
+        Ok(())
+    }
+
+    /// Records an operator-facing alert about a host.
+    pub fn alert(&self, id: &HostId, text: String) {
+        tracing::warn!(host = %id, "host {id}: {text}");
+        self.live.with(id, |entry| {
+            let alerts = &mut entry.state.alerts;
+            alerts.retain(|it| *it != text);
+            alerts.push(text);
+            if alerts.len() > MAX_ALERTS {
+                alerts.remove(0);
+            }
+        });
+        self.hub.hosts_changed([id.to_string()]);
+    }
+}
+
+/// How far a host's clock is ahead, in milliseconds.
+fn skew(text: &str) -> Option<i64> {
+    let host_time = clock::parse(text)?;
+    Some(host_time.0.saturating_sub(clock::now().0))
+}

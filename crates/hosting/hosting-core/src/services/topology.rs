@@ -1,0 +1,108 @@
+//! The mesh topology, cached from the store. Only the controller rebuilds it, because that allocates subnets.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use host_proto::DesiredState;
+use host_proto::id::{HostId, ProjectId};
+use host_proto::message::Facts;
+use hosting_model::hosting::ProjectSnapshot;
+use scheduler::mesh::Topology;
+use server_base::lock;
+use store::StoreError;
+use tokio::sync::Notify;
+
+use super::Services;
+
+#[derive(Debug, Default)]
+pub struct TopologyCache {
+    current: Mutex<Arc<Topology>>,
+    is_fresh: AtomicBool,
+    pub(super) invalidated: Notify,
+}
+
+impl TopologyCache {
+    pub fn get(&self) -> Arc<Topology> {
+        lock(&self.current).clone()
+    }
+
+    /// Schedules a rebuild by the controller, after hosts or networks have changed.
+    pub fn invalidate(&self) {
+        self.is_fresh.store(false, Ordering::SeqCst);
+        self.invalidated.notify_one();
+    }
+}
+
+impl Services {
+    /// Rebuilds the topology if it was invalidated or disagrees with `project`.
+    pub(super) async fn refresh_topology(&self, project: Option<&ProjectSnapshot>) -> Result<(), StoreError> {
+        let cache = &self.topology;
+        if cache.is_fresh.swap(true, Ordering::SeqCst) && project.is_none_or(|it| cache.get().is_current(it))
+        {
+            return Ok(());
+        }
+        let new = Arc::new(self.build_topology().await.inspect_err(|_| cache.invalidate())?);
+        if std::mem::replace(&mut *lock(&cache.current), new.clone()) != new {
+            new.members().for_each(|host| self.live.state_changed(host));
+        }
+        Ok(())
+    }
+
+    async fn build_topology(&self) -> Result<Topology, StoreError> {
+        let hosts = self.store.mesh_hosts().await?;
+        let mut foreign = Vec::new();
+        for host in hosts.iter().map(|it| &it.host).filter(|it| it.facts.wg.is_some()) {
+            foreign.extend(crate::live::local_subnets(&host.facts));
+            foreign.extend(self.live.scheduler_inputs(&host.id).taken.iter().map(|it| it.subnet));
+        }
+        foreign.retain(|it| it.prefix > self.networks.prefix && it.overlaps(self.networks));
+        let (topology, aliases) = Topology::build(hosts, self.networks, self.mesh, foreign);
+        if !aliases.is_empty() {
+            self.store.set_mesh_aliases(aliases).await?;
+        }
+        Ok(topology)
+    }
+
+    /// Updates the mesh after a host connects, possibly from a new address or with a new agent.
+    pub async fn update_mesh_member(
+        &self,
+        id: &HostId,
+        facts: &Facts,
+        from: IpAddr,
+    ) -> Result<(), StoreError> {
+        if facts.wg.is_some() || self.topology.get().is_member(id) {
+            self.store.set_observed_ip(id.clone(), from.to_canonical()).await?;
+            self.topology.invalidate();
+        }
+        Ok(())
+    }
+
+    /// Updates the hosts that resolve a project's names through the mesh.
+    pub(super) fn update_remote_names(&self, project: &ProjectId) {
+        self.topology
+            .get()
+            .hosts_sharing_with(project)
+            .into_iter()
+            .for_each(|host| self.live.state_changed(host));
+    }
+
+    /// Adds the mesh to the state of a host that has the projects `local`.
+    pub(super) async fn add_mesh(
+        &self,
+        state: &mut DesiredState,
+        id: &HostId,
+        local: &[ProjectSnapshot],
+    ) -> Result<(), StoreError> {
+        let topology = self.topology.get();
+        let mut remote = Vec::new();
+        for project in topology.projects_sharing_with(id) {
+            if !local.iter().any(|it| it.project.id == *project) {
+                remote.extend(self.store.project(project.as_str()).await?);
+            }
+        }
+        let projects: Vec<_> = local.iter().chain(&remote).collect();
+        topology.extend(state, id, &projects, |host| self.live.is_reachable(host));
+        Ok(())
+    }
+}

@@ -1,0 +1,117 @@
+//! Builds the scheduler's view of hosts from stored rows and live state. Most decisions concern only the hosts that a
+//! project already uses, so only those are loaded: the cost of a step must not grow with the fleet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use host_proto::id::{HostId, ProjectId, VolumeId};
+use host_proto::message::OrphanedVolume;
+use hosting_model::hosting::ProjectSnapshot;
+use scheduler::{HostSubnets, HostView};
+use store::StoreError;
+
+use super::Services;
+
+/// Selects the hosts and details to load.
+#[derive(Debug, Clone)]
+pub struct HostViewQuery<'a> {
+    /// The project being scheduled. Only other projects' ports count as conflicts.
+    pub(crate) project: &'a ProjectId,
+    /// The hosts to load; `None` for all.
+    pub(crate) hosts: Option<BTreeSet<HostId>>,
+    /// Whether to load published ports.
+    pub(crate) ports: bool,
+}
+
+impl<'a> HostViewQuery<'a> {
+    /// Selects the hosts that a project currently uses.
+    pub fn project_hosts(world: &'a ProjectSnapshot, ports: bool) -> Self {
+        let host_ids = Some(world.hosts().into_iter().cloned().collect());
+        Self { project: &world.project.id, hosts: host_ids, ports }
+    }
+
+    /// Widens the selection to all hosts.
+    pub fn all_hosts(self) -> Self {
+        Self { hosts: None, ..self }
+    }
+}
+
+impl Services {
+    /// Loads host views, including other projects' resources on those hosts.
+    pub async fn host_views(&self, query: &HostViewQuery<'_>) -> Result<Vec<HostView>, StoreError> {
+        let host_ids = query.hosts.as_ref().map(|ids| ids.iter().cloned().collect::<Vec<_>>());
+        if host_ids.as_ref().is_some_and(Vec::is_empty) {
+            return Ok(Vec::new());
+        }
+        let loads = self.store.host_loads(host_ids, query.ports).await?;
+        let leftover = self.left_volumes(loads.iter().map(|load| &load.host.id)).await?;
+        let views = loads.into_iter().map(|load| {
+            let mut ports = BTreeMap::new();
+            for other in load.ports.iter().filter(|it| it.project_id != *query.project) {
+                for port in &other.spec.ports {
+                    ports.insert((port.host, port.protocol.into()), other.service.clone());
+                }
+            }
+            let live = self.live.scheduler_inputs(&load.host.id);
+            HostView {
+                presence: live.presence,
+                failed_over: self.live.monitor().is_failed_over(&load.host.id),
+                mesh_failed: self.live.is_mesh_failed(&load.host.id),
+                engine_down: live.engine_down,
+                replicas: load.replicas,
+                ports,
+                foreign_ports: live.foreign_ports,
+                items: live.items,
+                routes: live.routes,
+                isolated: live.isolated,
+                drained: live.drained,
+                unknown: live.unknown,
+                left_volumes: leftover.get(&load.host.id).cloned(),
+                inventory: load.inventory,
+                blocks: HostSubnets {
+                    range: self.networks,
+                    fleet: self.topology.get().subnets(),
+                    managed: load.networks.iter().map(|(_, it)| it.subnet).collect(),
+                    // If several networks share a name, the oldest is joined.
+                    shared: load
+                        .networks
+                        .into_iter()
+                        .rev()
+                        .filter(|(_, it)| it.project_id != *query.project)
+                        .map(|(name, it)| (name, it.subnet))
+                        .collect(),
+                    local: crate::live::local_subnets(&load.host.facts),
+                    planned: BTreeMap::new(),
+                    taken: live.taken,
+                    refused: live.refused,
+                },
+                host: load.host,
+            }
+        });
+        Ok(views.collect())
+    }
+
+    /// Returns the volumes that these hosts report and the server does not know. Reports of volumes that already belong
+    /// to a project are ignored.
+    pub async fn left_volumes(
+        &self,
+        hosts: impl Iterator<Item = &HostId>,
+    ) -> Result<BTreeMap<HostId, Vec<OrphanedVolume>>, StoreError> {
+        let reported = hosts.filter_map(|id| Some((id.clone(), self.live.left_volumes(id)?)));
+        let reported: Vec<(HostId, Arc<[OrphanedVolume]>)> = reported.collect();
+        let ids: Vec<VolumeId> = reported
+            .iter()
+            .flat_map(|(_, leftover)| leftover.iter().map(|it| it.volume_id.clone()))
+            .collect();
+        let known = if ids.is_empty() { BTreeSet::new() } else { self.store.known_volumes(ids).await? };
+        let unknown = |leftover: &[OrphanedVolume]| {
+            leftover.iter().filter(|it| !known.contains(&it.volume_id)).cloned().collect::<Vec<_>>()
+        };
+        Ok(reported.into_iter().map(|(id, leftover)| (id, unknown(&leftover))).collect())
+    }
+}
+
+/// Whether any release of a project publishes ports.
+pub(crate) fn has_ports(world: &ProjectSnapshot) -> bool {
+    world.releases.values().any(|release| !release.spec.ports.is_empty())
+}

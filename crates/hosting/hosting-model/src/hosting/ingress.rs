@@ -1,0 +1,236 @@
+//! Stored ingress state: settings, which service claims which domain, access rules, certificates and ACME orders.
+
+use host_proto::desired::{AccessRules, Domain};
+use host_proto::id::{CertificateId, HostId, ServiceId};
+use model::time::UnixMillis;
+use serde::{Deserialize, Serialize};
+
+use super::{ProjectSnapshot, Service};
+
+/// The default ACME directory.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+/// Settings of all ingress hosts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// Port for plain HTTP.
+    pub http_port: u16,
+    /// Port for HTTPS.
+    pub https_port: u16,
+    /// Whether requests are logged.
+    pub access_log: bool,
+    /// CIDR ranges of load balancers in front of the ingress hosts.
+    pub trusted_proxies: Vec<String>,
+    /// The CA's directory URL.
+    pub acme_directory: String,
+    /// Contact address of the ACME account.
+    pub acme_email: String,
+    /// Roots for the directory URL; the host's own when empty.
+    pub acme_ca_pem: String,
+    /// Whether a name must reach an ingress host before the CA is contacted.
+    pub dns_check: bool,
+    /// Where DNS-01 challenges are published.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns: Option<DnsProvider>,
+}
+
+/// A DNS provider, without its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DnsProvider {
+    /// Its protocol.
+    pub kind: DnsKind,
+    /// Names in these zones use DNS-01.
+    pub zones: Vec<String>,
+    /// A name server or URL.
+    pub endpoint: String,
+    /// The TSIG key or the hook's user.
+    pub key_name: String,
+    /// The name servers to wait for; the zone's own when empty.
+    pub name_servers: Vec<String>,
+}
+
+/// The API for publishing DNS records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DnsKind {
+    /// Dynamic updates with TSIG.
+    Rfc2136,
+    /// Cloudflare's API.
+    Cloudflare,
+    /// A user-provided HTTP endpoint.
+    Hook,
+}
+
+impl DnsProvider {
+    /// The name that the secret is sealed and stored under.
+    pub const SEALED_AS: &str = "acme-dns-secret";
+
+    /// The longest of its zones that contains a name.
+    pub fn zone_of(&self, name: &str) -> Option<&str> {
+        let contains =
+            |zone: &&str| name.strip_suffix(*zone).is_some_and(|it| it.is_empty() || it.ends_with('.'));
+        self.zones.iter().map(String::as_str).filter(contains).max_by_key(|it| it.len())
+    }
+}
+
+/// A TXT value that may be published.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TxtRecord {
+    pub name: String,
+    pub value: String,
+    /// When it was first stored.
+    pub created_at: UnixMillis,
+}
+
+/// The access rules that were set for a name and path.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rules {
+    /// The DNS name or wildcard.
+    pub name: String,
+    /// Whether the kinds of rule that are not set come from shorter paths and the wildcard.
+    pub inherit: bool,
+    /// The path and its rules.
+    pub access: AccessRules,
+}
+
+impl Rules {
+    /// The state of a name and path before any rule is set.
+    pub fn none(at: &Domain) -> Self {
+        let access = AccessRules { path: at.path.clone(), ..AccessRules::default() };
+        Self { name: at.name.clone(), inherit: true, access }
+    }
+
+    /// Whether they change nothing.
+    pub fn is_empty(&self) -> bool {
+        self.inherit
+            && self.access == AccessRules { path: self.access.path.clone(), ..AccessRules::default() }
+    }
+}
+
+/// Whether `pattern` is a name, or the wildcard that matches it.
+pub fn name_covers(pattern: &str, name: &str) -> bool {
+    pattern == name
+        || name.split_once('.').is_some_and(|(_, parent)| pattern.strip_prefix("*.") == Some(parent))
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            http_port: 80,
+            https_port: 443,
+            access_log: true,
+            trusted_proxies: Vec::new(),
+            acme_directory: LETS_ENCRYPT.to_owned(),
+            acme_email: String::new(),
+            acme_ca_pem: String::new(),
+            dns_check: true,
+            dns: None,
+        }
+    }
+}
+
+/// The projects that have domains.
+#[derive(Debug, Clone, Default)]
+pub struct Domains {
+    /// Every project that has or had one.
+    pub projects: Vec<ProjectSnapshot>,
+    /// Domains added outside Compose files.
+    pub manual: Vec<(ServiceId, Domain)>,
+}
+
+/// A service's claim on a domain.
+#[derive(Debug, Clone, Copy)]
+pub struct Claim<'a> {
+    /// The service's project.
+    pub project: &'a ProjectSnapshot,
+    pub service: &'a Service,
+    pub domain: &'a Domain,
+    /// Whether it was added outside Compose files.
+    pub manual: bool,
+}
+
+impl Claim<'_> {
+    /// `project/service`.
+    pub fn owner(&self) -> String {
+        format!("{}/{}", self.project.project.name, self.service.name)
+    }
+}
+
+impl Domains {
+    /// Returns all claims. For each service, the order is: current release, release being deployed, manual domains. A
+    /// domain that a deployment removes stays claimed until the deployment ends, because it may roll back.
+    pub fn claims(&self) -> Vec<Claim<'_>> {
+        let mut claims = Vec::new();
+        for project in &self.projects {
+            for service in &project.services {
+                let current = service.current.as_ref().and_then(|id| project.releases.get(id));
+                let next =
+                    project.desired(service).release.filter(|it| Some(&it.id) != service.current.as_ref());
+                let declared =
+                    current.into_iter().chain(next).flat_map(|it| &it.spec.domains).map(|it| (it, false));
+                let added = self.manual.iter().filter(|(id, _)| *id == service.id).map(|(_, it)| (it, true));
+                claims.extend(declared.chain(added).map(|(domain, manual)| Claim {
+                    project,
+                    service,
+                    domain,
+                    manual,
+                }));
+            }
+        }
+        claims
+    }
+}
+
+/// A certificate without its key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Certificate {
+    pub id: CertificateId,
+    /// Its DNS names.
+    pub names: Vec<String>,
+    /// The certificate and its intermediates.
+    pub chain_pem: String,
+    /// The issuer's distinguished name.
+    pub issuer: String,
+    /// The ACME directory that issued it; `None` if it was uploaded.
+    pub acme_directory: Option<String>,
+    /// Start of validity.
+    pub not_before: UnixMillis,
+    /// End of validity.
+    pub not_after: UnixMillis,
+    /// When it was stored.
+    pub created_at: UnixMillis,
+    /// The renewal time suggested by the CA. Not stored: the leader fetches it again.
+    pub suggested_renewal: Option<UnixMillis>,
+}
+
+impl Certificate {
+    /// Whether it names a domain exactly or by wildcard.
+    pub fn covers(&self, name: &str) -> bool {
+        self.names.iter().any(|own| name_covers(own, name))
+    }
+
+    /// The name that its key is sealed and stored under.
+    pub fn sealed_as(&self) -> String {
+        format!("ingress-certificate/{}", self.id)
+    }
+}
+
+/// The progress of obtaining a certificate for one name.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Order {
+    /// The DNS name.
+    pub name: String,
+    /// The open attempt and its host. Only that host's result for that identifier is accepted.
+    pub attempt: Option<(CertificateId, HostId)>,
+    /// When the open attempt times out, or else when the next one starts.
+    pub due_at: UnixMillis,
+    /// Before this, not even an operator can start an attempt.
+    pub limited_until: UnixMillis,
+    /// Failed attempts that involved the CA.
+    pub ca_failures: u32,
+    /// Attempts that failed in the DNS check.
+    pub check_failures: u32,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+}

@@ -1,0 +1,12 @@
+//! Pure hosting model: hosts, projects, services and releases.
+
+#[macro_use]
+extern crate model;
+
+pub mod hosting;
+pub mod schedule;
+pub mod service;
+pub mod states;
+
+pub use service::image::ImageRef;
+pub use service::{ContainerSpec, ServiceSpec};

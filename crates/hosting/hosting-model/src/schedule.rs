@@ -1,0 +1,123 @@
+//! Cron schedules in a time zone.
+
+use croner::Cron;
+use croner::parser::CronParser;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ZonedDateTime};
+use model::UnixMillis;
+
+/// Maximum expression length, in bytes.
+const MAX_EXPRESSION: usize = 200;
+
+/// A cron expression and the time zone that it is read in.
+#[derive(Debug, Clone)]
+pub struct Schedule {
+    cron: Cron,
+    zone: TimeZone,
+}
+
+/// Error from parsing a schedule.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSchedule {
+    #[error("invalid cron expression: {0}; write five fields such as \"30 3 * * *\", or @hourly or @daily")]
+    Expression(String),
+    #[error("unknown time zone {0:?}; use an IANA name such as Europe/Berlin")]
+    Zone(String),
+}
+
+impl Schedule {
+    /// Parses five fields, six with seconds first, or a nickname such as `@daily`. The default zone is UTC.
+    pub fn parse(expression: &str, zone: Option<&str>) -> Result<Self, InvalidSchedule> {
+        if expression.len() > MAX_EXPRESSION {
+            return Err(InvalidSchedule::Expression(format!("longer than {MAX_EXPRESSION} bytes")));
+        }
+        // `0/15` is common in crontabs.
+        let parser = CronParser::builder().sloppy_ranges(true).build();
+        let cron =
+            parser.parse(expression).map_err(|error| InvalidSchedule::Expression(error.to_string()))?;
+        let named = |name: &str| {
+            TimeZone::get(name).map_err(|_| InvalidSchedule::Zone(name.chars().take(64).collect()))
+        };
+        let schedule = Self { cron, zone: zone.map_or(Ok(TimeZone::UTC), named)? };
+        match schedule.next(UnixMillis(0)) {
+            Some(_) => Ok(schedule),
+            None => Err(InvalidSchedule::Expression("it matches no date".to_owned())),
+        }
+    }
+
+    /// The first occurrence after a time.
+    pub fn next(&self, after: UnixMillis) -> Option<UnixMillis> {
+        self.cron.find_next_occurrence(&self.local(after)?, false).ok().map(|it| millis(&it))
+    }
+
+    /// Returns the latest occurrence after `last`, up to and including `now`. Earlier missed ones are skipped.
+    pub fn due(&self, last: UnixMillis, now: UnixMillis) -> Option<UnixMillis> {
+        let first = self.next(last).filter(|it| *it <= now)?;
+        let latest = self.cron.find_previous_occurrence(&self.local(now)?, true).ok().map(|it| millis(&it));
+        Some(latest.filter(|it| *it <= now).map_or(first, |it| it.max(first)))
+    }
+
+    fn local(&self, at: UnixMillis) -> Option<ZonedDateTime> {
+        Some(Timestamp::from_second(at.0.div_euclid(1000)).ok()?.to_zoned_datetime(self.zone.clone()))
+    }
+}
+
+fn millis(at: &ZonedDateTime) -> UnixMillis {
+    UnixMillis(at.timestamp().as_millisecond())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(text: &str) -> UnixMillis {
+        UnixMillis(text.parse::<Timestamp>().unwrap().as_millisecond())
+    }
+
+    /// The runs of a scheduler that wakes up every minute.
+    fn runs(schedule: &Schedule, from: &str, hours: i64) -> Vec<UnixMillis> {
+        let (mut last, mut runs) = (at(from), Vec::new());
+        for now in (1..=hours * 60).map(|minute| UnixMillis(at(from).0 + minute * 60_000)) {
+            if let Some(due) = schedule.due(last, now) {
+                runs.push(due);
+                last = now;
+            }
+        }
+        runs
+    }
+
+    #[test]
+    fn a_daily_job_runs_once_on_the_days_that_clocks_change() {
+        let schedule = Schedule::parse("30 2 * * *", Some("Europe/Berlin")).unwrap();
+        assert_eq!(runs(&schedule, "2026-03-28T12:00Z", 24), [at("2026-03-29T01:00Z")]);
+        assert_eq!(runs(&schedule, "2026-10-24T12:00Z", 24), [at("2026-10-25T00:30Z")]);
+    }
+
+    #[test]
+    fn only_the_latest_missed_occurrence_is_due() {
+        let schedule = Schedule::parse("* * * * *", None).unwrap();
+        assert_eq!(
+            schedule.due(at("2026-01-01T00:00Z"), at("2026-01-01T03:00:30Z")),
+            Some(at("2026-01-01T03:00Z"))
+        );
+        assert_eq!(schedule.due(at("2026-01-01T03:00:30Z"), at("2026-01-01T03:00:59Z")), None);
+    }
+
+    #[test]
+    fn common_crontab_forms_parse_and_mistakes_are_named() {
+        for text in [
+            "@daily",
+            "0/15 * * * *",
+            "*/5 9-17 * * MON-FRI",
+            "0 0 * * 7",
+            "0 0 1,15 jan,jul *",
+            "*/2 * * * * *",
+        ] {
+            assert!(Schedule::parse(text, None).is_ok(), "{text}");
+        }
+        for text in ["", "* * *", "61 * * * *", "0 0 30 2 *", "daily"] {
+            assert!(matches!(Schedule::parse(text, None), Err(InvalidSchedule::Expression(_))), "{text}");
+        }
+        assert!(matches!(Schedule::parse("@daily", Some("Mars/Olympus")), Err(InvalidSchedule::Zone(_))));
+    }
+}

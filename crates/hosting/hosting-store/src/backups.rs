@@ -1,0 +1,144 @@
+//! Volume backups, restores, schedules and targets. Each is a JSON document, with columns for what is searched.
+
+use model::UnixMillis;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use store::audit;
+use store::audit::AuditEntry;
+use store::error::StoreError;
+use store::sql::Connection;
+use store::writer::Durability;
+
+use super::json;
+use super::tasks::{self, TaskWrite};
+use crate::Store;
+
+/// The tables, which all have the same columns.
+#[derive(Debug, Clone, Copy)]
+pub enum Table {
+    Backups,
+    Restores,
+    Schedules,
+    Targets,
+}
+
+impl Table {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Backups => "volume_backup",
+            Self::Restores => "volume_restore",
+            Self::Schedules => "backup_schedule",
+            Self::Targets => "backup_target",
+        }
+    }
+}
+
+/// A JSON document stored in one of the tables.
+pub trait Record: Serialize + DeserializeOwned + Clone + Send + 'static {
+    const TABLE: Table;
+
+    /// Its key.
+    fn id(&self) -> String;
+
+    /// Its project's name.
+    fn project(&self) -> &str {
+        ""
+    }
+
+    /// Whether it has work left.
+    fn is_active(&self) -> bool {
+        false
+    }
+}
+
+/// Which documents to read.
+#[derive(Debug, Clone)]
+pub enum Filter {
+    /// Those of one project, or of all.
+    Project(Option<String>),
+    /// Those with work left.
+    Active,
+}
+
+impl Store {
+    /// Documents, by descending key.
+    pub async fn records<R: Record>(&self, filter: Filter) -> Result<Vec<R>, StoreError> {
+        let (condition, value) = match filter {
+            Filter::Project(Some(project)) => ("WHERE project = ?1", Some(project)),
+            Filter::Project(None) => ("", None),
+            Filter::Active => ("WHERE active", None),
+        };
+        self.read(move |reader| select(&reader.conn, condition, value.as_deref())).await
+    }
+
+    /// One document.
+    pub async fn record<R: Record>(&self, id: &str) -> Result<Option<R>, StoreError> {
+        let id = id.to_owned();
+        self.read(move |reader| Ok(select(&reader.conn, "WHERE id = ?1", Some(&id))?.pop())).await
+    }
+
+    /// Adds or replaces a document, with changes to its tasks. Durable.
+    pub async fn put_record<R: Record>(
+        &self,
+        record: R,
+        writes: Vec<TaskWrite>,
+        entry: Option<AuditEntry>,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            put(db.conn, &record)?;
+            writes.iter().try_for_each(|write| tasks::apply(db, write, now))?;
+            entry.iter().try_for_each(|entry| audit::record(db, entry))
+        })
+        .await
+    }
+
+    /// Changes a document atomically, if it exists and `change` returns true. Returns the changed document. Durable.
+    pub async fn change_record<R: Record>(
+        &self,
+        id: &str,
+        entry: Option<AuditEntry>,
+        change: impl Fn(&mut R) -> bool + Send + 'static,
+    ) -> Result<Option<R>, StoreError> {
+        let id = id.to_owned();
+        self.write(Durability::Durable, 1, move |db| {
+            let record = select::<R>(db.conn, "WHERE id = ?1", Some(&id))?.pop();
+            let Some(record) = record.and_then(|mut it| change(&mut it).then_some(it)) else {
+                return Ok(None);
+            };
+            put(db.conn, &record)?;
+            entry.iter().try_for_each(|entry| audit::record(db, entry)).map(|()| Some(record))
+        })
+        .await
+    }
+
+    /// Deletes a document, and returns whether it existed. Durable.
+    pub async fn delete_record<R: Record>(
+        &self,
+        id: &str,
+        entry: Option<AuditEntry>,
+    ) -> Result<bool, StoreError> {
+        let (id, sql) = (id.to_owned(), format!("DELETE FROM {} WHERE id = ?1", R::TABLE.name()));
+        self.write(Durability::Durable, 1, move |db| {
+            let existed = db.conn.execute(&sql, [&id])? > 0;
+            entry.iter().filter(|_| existed).try_for_each(|entry| audit::record(db, entry)).map(|()| existed)
+        })
+        .await
+    }
+}
+
+fn select<R: Record>(conn: &Connection, condition: &str, value: Option<&str>) -> Result<Vec<R>, StoreError> {
+    let sql = format!("SELECT document FROM {} {condition} ORDER BY id DESC", R::TABLE.name());
+    json::rows(&mut conn.prepare_cached(&sql)?, store::sql::params_from_iter(value), |row| {
+        json::read(row, 0, R::TABLE.name())
+    })
+}
+
+fn put<R: Record>(conn: &Connection, record: &R) -> Result<(), StoreError> {
+    let table = R::TABLE.name();
+    let sql = format!(
+        "INSERT INTO {table} VALUES (?1, ?2, ?3, ?4) ON CONFLICT (id) DO UPDATE SET active = ?3, document = ?4"
+    );
+    conn.execute(&sql, (record.id(), record.project(), record.is_active(), json::encode(record, table)?))?;
+    Ok(())
+}

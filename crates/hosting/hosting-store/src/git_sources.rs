@@ -1,0 +1,87 @@
+//! Git repositories that the server follows. Their settings and status are documents that the store does not interpret.
+
+use store::audit;
+use store::audit::AuditEntry;
+use store::error::StoreError;
+use store::secrets::SealedSecret;
+use store::writer::Durability;
+
+use crate::Store;
+
+/// A Git source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GitSourceRow {
+    pub name: String,
+    /// Settings from an admin.
+    pub settings: String,
+    /// The result of the last sync.
+    pub status: String,
+    /// Its credentials.
+    pub sealed: SealedSecret,
+    /// Differs whenever the settings or credentials were replaced.
+    pub version: i64,
+}
+
+impl Store {
+    /// Every source, by name.
+    pub async fn git_sources(&self) -> Result<Vec<GitSourceRow>, StoreError> {
+        self.read(|reader| {
+            let sql =
+                "SELECT name, settings, status, key_id, ciphertext, version FROM git_source ORDER BY name";
+            let mut select = reader.conn.prepare_cached(sql)?;
+            let rows = select.query_map([], |row| {
+                Ok(GitSourceRow {
+                    name: row.get(0)?,
+                    settings: row.get(1)?,
+                    status: row.get(2)?,
+                    sealed: SealedSecret { key_id: row.get(3)?, ciphertext: row.get(4)? },
+                    version: row.get(5)?,
+                })
+            })?;
+            Ok(rows.collect::<Result<_, _>>()?)
+        })
+        .await
+    }
+
+    /// Creates or replaces a source and records `entry`. Durable.
+    pub async fn put_git_source(&self, row: GitSourceRow, entry: AuditEntry) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            db.conn.execute(
+                "INSERT INTO git_source (name, settings, status, key_id, ciphertext, version)
+                 VALUES (?1, ?2, ?3, ?4, ?5, ?6) ON CONFLICT (name) DO UPDATE SET settings = excluded.settings,
+                 status = excluded.status, key_id = excluded.key_id, ciphertext = excluded.ciphertext,
+                 version = excluded.version",
+                (&row.name, &row.settings, &row.status, &row.sealed.key_id, &row.sealed.ciphertext, row.version),
+            )?;
+            audit::record(db, &entry)
+        })
+        .await
+    }
+
+    /// Stores a source's status, unless the source was replaced or removed since `version`. Durable.
+    pub async fn set_git_source_status(
+        &self,
+        (name, version): (String, i64),
+        status: String,
+        entry: Option<AuditEntry>,
+    ) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            let sql = "UPDATE git_source SET status = ?3 WHERE name = ?1 AND version = ?2";
+            let changed = db.conn.execute(sql, (&name, version, &status))?;
+            entry.iter().filter(|_| changed > 0).try_for_each(|entry| audit::record(db, entry))
+        })
+        .await
+    }
+
+    /// Deletes a source and records `entry`. Returns whether it existed. Durable.
+    pub async fn remove_git_source(&self, name: String, entry: AuditEntry) -> Result<bool, StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            let removed = db.conn.execute("DELETE FROM git_source WHERE name = ?1", [&name])? > 0;
+            if removed {
+                audit::record(db, &entry)?;
+            }
+            Ok(removed)
+        })
+        .await
+    }
+}

@@ -1,0 +1,234 @@
+//! Ingress settings, domains, certificates and ACME orders. The transaction that claims a domain checks that it is free.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host_proto::desired::Domain;
+use host_proto::id::{CertificateId, ProjectId};
+use hosting_model::hosting::Service;
+use hosting_model::hosting::ingress::{Certificate, DnsProvider, Domains, Order, Rules, Settings, TxtRecord};
+use model::UnixMillis;
+use store::audit;
+use store::audit::AuditEntry;
+use store::error::StoreError;
+use store::secrets::SealedSecret;
+use store::sql::{Connection, Row};
+use store::value::millis;
+use store::writer::Durability;
+
+use super::{json, projects};
+use crate::Store;
+
+/// A snapshot of all ingress state.
+#[derive(Debug, Clone)]
+pub struct IngressRows {
+    pub settings: Settings,
+    pub domains: Domains,
+    /// The certificates, oldest first.
+    pub certificates: Vec<Certificate>,
+    /// Their sealed keys.
+    pub keys: BTreeMap<CertificateId, SealedSecret>,
+    /// The orders, by name.
+    pub orders: Vec<Order>,
+    /// The access rules, by name and path.
+    pub rules: Vec<Rules>,
+    /// The DNS provider's sealed secret.
+    pub dns_secret: Option<SealedSecret>,
+    /// The TXT records that may be published, newest first.
+    pub txt_records: Vec<TxtRecord>,
+}
+
+/// One change of ingress state.
+#[derive(Debug, Clone)]
+pub enum IngressWrite {
+    /// Replaces the settings.
+    Settings(Settings),
+    /// Adds a manual domain, unless it is claimed.
+    AddDomain(Service, Domain),
+    /// Removes a manual domain.
+    RemoveDomain(Domain),
+    /// Adds a certificate with its sealed key.
+    AddCertificate(Certificate, SealedSecret),
+    /// Removes a certificate and its key.
+    RemoveCertificate(CertificateId),
+    /// Adds or replaces an order.
+    PutOrder(Order),
+    /// Removes the order for a name.
+    RemoveOrder(String),
+    /// Replaces the rules of a name and path. Empty ones are not stored.
+    Rules(Rules),
+    /// Replaces or removes the DNS provider's secret.
+    DnsSecret(Option<SealedSecret>, UnixMillis),
+    /// Adds a TXT record, unless it is known.
+    AddTxtRecord(TxtRecord),
+    /// Removes a TXT record.
+    RemoveTxtRecord(TxtRecord),
+}
+
+impl Store {
+    /// Reads all ingress state.
+    pub async fn ingress(&self) -> Result<IngressRows, StoreError> {
+        self.read_snapshot(|reader| {
+            let conn = &reader.conn;
+            let settings = all(conn, "SELECT value FROM setting WHERE name = 'ingress'", |row| json::read(row, 0, "setting"))?.pop();
+            let sql = "SELECT id, names, chain_pem, issuer, acme_directory, not_before, not_after, c.created_at, key_id,
+                       ciphertext FROM ingress_certificate c JOIN secret s ON s.name = c.sealed_as ORDER BY id";
+            let sealed = all(conn, sql, certificate)?.into_iter();
+            let (keys, certificates) = sealed.map(|(it, key)| ((it.id.clone(), key), it)).unzip();
+            let sql = "SELECT name, cert_id, host_id, due_at, limited_until, ca_failures, check_failures, error
+                       FROM acme_order ORDER BY name";
+            let secret = format!("SELECT key_id, ciphertext FROM secret WHERE name = '{}'", DnsProvider::SEALED_AS);
+            let txt = |row: &Row<'_>| Ok(TxtRecord { name: row.get(0)?, value: row.get(1)?, created_at: millis(row, 2)? });
+            Ok(IngressRows {
+                settings: settings.unwrap_or_default(),
+                domains: domains(conn)?,
+                certificates,
+                keys,
+                orders: all(conn, sql, order)?,
+                rules: all(conn, "SELECT spec FROM domain_rules ORDER BY name, path", |row| json::read(row, 0, "access rules"))?,
+                dns_secret: all(conn, &secret, |row| Ok(SealedSecret { key_id: row.get(0)?, ciphertext: row.get(1)? }))?.pop(),
+                txt_records: all(conn, "SELECT name, value, created_at FROM acme_txt_record ORDER BY created_at DESC", txt)?,
+            })
+        })
+        .await
+    }
+
+    /// Applies changes in one transaction. Durable.
+    pub async fn write_ingress(
+        &self,
+        writes: Vec<IngressWrite>,
+        entry: Option<AuditEntry>,
+    ) -> Result<(), StoreError> {
+        self.write(Durability::Durable, 1, move |db| {
+            writes.iter().try_for_each(|change| write(db.conn, change))?;
+            entry.iter().try_for_each(|entry| audit::record(db, entry))
+        })
+        .await
+    }
+}
+
+/// Fails if another project claims one of this project's domains. `adds` means that these may be its first.
+pub(super) fn claim(conn: &Connection, project: &ProjectId, adds: bool) -> Result<(), StoreError> {
+    if !adds
+        && !conn
+            .prepare_cached("SELECT 1 FROM ingress_project WHERE project_id = ?1")?
+            .exists([project.as_str()])?
+    {
+        return Ok(());
+    }
+    conn.execute("INSERT INTO ingress_project VALUES (?1) ON CONFLICT DO NOTHING", [project.as_str()])?;
+    let domains = domains(conn)?;
+    let (own, others): (Vec<_>, Vec<_>) =
+        domains.claims().into_iter().partition(|it| it.service.project_id == *project);
+    let own: BTreeSet<_> = own.iter().map(|it| it.domain.key()).collect();
+    if others.iter().any(|it| own.contains(&it.domain.key())) {
+        Err(StoreError::Exists("the domain"))
+    } else {
+        Ok(())
+    }
+}
+
+fn write(conn: &Connection, change: &IngressWrite) -> Result<(), StoreError> {
+    match change {
+        IngressWrite::Settings(settings) => conn.execute(
+            "INSERT INTO setting (name, value) VALUES ('ingress', ?1) ON CONFLICT (name) DO UPDATE SET value = ?1",
+            [json::encode(settings, "setting")?],
+        )?,
+        IngressWrite::AddDomain(service, domain) => {
+            let row = (&domain.name, &domain.path, service.id.as_str(), json::encode(domain, "domain")?);
+            conn.execute("INSERT INTO manual_domain VALUES (?1, ?2, ?3, ?4)", row)?;
+            return claim(conn, &service.project_id, true);
+        }
+        IngressWrite::RemoveDomain(domain) => conn.execute("DELETE FROM manual_domain WHERE name = ?1 AND path = ?2", domain.key())?,
+        IngressWrite::AddCertificate(it, key) => {
+            conn.execute(
+                "INSERT INTO secret (name, key_id, ciphertext, updated_at) VALUES (?1, ?2, ?3, ?4)",
+                (it.sealed_as(), &key.key_id, &key.ciphertext, it.created_at.0),
+            )?;
+            conn.execute(
+                "INSERT INTO ingress_certificate VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)",
+                (it.id.as_str(), json::encode(&it.names, "certificate")?, &it.chain_pem, &it.issuer, &it.acme_directory, it.not_before.0, it.not_after.0, it.created_at.0, it.sealed_as()),
+            )?
+        }
+        IngressWrite::RemoveCertificate(id) => conn.execute(
+            "DELETE FROM secret WHERE name IN (SELECT sealed_as FROM ingress_certificate WHERE id = ?1)",
+            [id.as_str()],
+        )?,
+        IngressWrite::PutOrder(it) => {
+            let (id, host) = it.attempt.as_ref().map(|(id, host)| (id.as_str(), host.as_str())).unzip();
+            conn.execute(
+                "INSERT INTO acme_order VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8) ON CONFLICT (name) DO UPDATE SET cert_id = ?2,
+                 host_id = ?3, due_at = ?4, limited_until = ?5, ca_failures = ?6, check_failures = ?7, error = ?8",
+                (&it.name, id, host, it.due_at.0, it.limited_until.0, it.ca_failures, it.check_failures, &it.error),
+            )?
+        }
+        IngressWrite::RemoveOrder(name) => conn.execute("DELETE FROM acme_order WHERE name = ?1", [name])?,
+        IngressWrite::Rules(it) if it.is_empty() => {
+            conn.execute("DELETE FROM domain_rules WHERE name = ?1 AND path = ?2", (&it.name, &it.access.path))?
+        }
+        IngressWrite::Rules(it) => conn.execute(
+            "INSERT INTO domain_rules VALUES (?1, ?2, ?3) ON CONFLICT (name, path) DO UPDATE SET spec = ?3",
+            (&it.name, &it.access.path, json::encode(it, "access rules")?),
+        )?,
+        IngressWrite::DnsSecret(None, _) => conn.execute("DELETE FROM secret WHERE name = ?1", [DnsProvider::SEALED_AS])?,
+        IngressWrite::DnsSecret(Some(it), now) => conn.execute(
+            "INSERT INTO secret (name, key_id, ciphertext, updated_at) VALUES (?1, ?2, ?3, ?4)
+             ON CONFLICT (name) DO UPDATE SET key_id = ?2, ciphertext = ?3, updated_at = ?4",
+            (DnsProvider::SEALED_AS, &it.key_id, &it.ciphertext, now.0),
+        )?,
+        IngressWrite::AddTxtRecord(it) => conn.execute(
+            "INSERT INTO acme_txt_record VALUES (?1, ?2, ?3) ON CONFLICT DO NOTHING",
+            (&it.name, &it.value, it.created_at.0),
+        )?,
+        IngressWrite::RemoveTxtRecord(it) => {
+            conn.execute("DELETE FROM acme_txt_record WHERE name = ?1 AND value = ?2", (&it.name, &it.value))?
+        }
+    };
+    Ok(())
+}
+
+fn all<T>(
+    conn: &Connection,
+    sql: &str,
+    read: impl FnMut(&Row<'_>) -> Result<T, StoreError>,
+) -> Result<Vec<T>, StoreError> {
+    json::rows(&mut conn.prepare_cached(sql)?, [], read)
+}
+
+fn domains(conn: &Connection) -> Result<Domains, StoreError> {
+    let project = |row: &Row<'_>| {
+        projects::load_without_secrets(conn, &row.get::<_, String>(0)?)?.ok_or(StoreError::Corrupt("project"))
+    };
+    let manual = |row: &Row<'_>| Ok((json::parsed(row, 0, "service id")?, json::read(row, 1, "domain")?));
+    Ok(Domains {
+        projects: all(conn, "SELECT project_id FROM ingress_project ORDER BY project_id", project)?,
+        manual: all(conn, "SELECT service_id, spec FROM manual_domain", manual)?,
+    })
+}
+
+fn certificate(row: &Row<'_>) -> Result<(Certificate, SealedSecret), StoreError> {
+    let certificate = Certificate {
+        id: json::parsed(row, 0, "certificate id")?,
+        names: json::read(row, 1, "certificate")?,
+        chain_pem: row.get(2)?,
+        issuer: row.get(3)?,
+        acme_directory: row.get(4)?,
+        not_before: millis(row, 5)?,
+        not_after: millis(row, 6)?,
+        created_at: millis(row, 7)?,
+        suggested_renewal: None,
+    };
+    Ok((certificate, SealedSecret { key_id: row.get(8)?, ciphertext: row.get(9)? }))
+}
+
+fn order(row: &Row<'_>) -> Result<Order, StoreError> {
+    Ok(Order {
+        name: row.get(0)?,
+        attempt: json::parsed_optional(row, 1, "certificate id")?
+            .zip(json::parsed_optional(row, 2, "host id")?),
+        due_at: millis(row, 3)?,
+        limited_until: millis(row, 4)?,
+        ca_failures: row.get(5)?,
+        check_failures: row.get(6)?,
+        error: row.get(7)?,
+    })
+}

@@ -1,0 +1,56 @@
+//! Queries for hosts and their workloads. Each decision about a project is written in one transaction with its
+//! consequences; host reports are written when they change.
+
+mod adoption;
+pub mod backups;
+mod blobs;
+pub mod counts;
+pub mod deploy;
+mod failover;
+pub mod files;
+pub mod git_sources;
+pub mod host_logs;
+pub mod hosts;
+mod image_checks;
+pub mod ingress;
+pub mod join;
+mod json;
+pub mod links;
+pub mod loads;
+pub mod mesh;
+pub mod project_sources;
+pub mod projects;
+pub mod registry;
+pub mod registry_grants;
+pub mod sealed;
+pub mod steps;
+pub mod tasks;
+pub mod upgrades;
+
+pub use counts::{HostSummary, ServiceCounts};
+pub use deploy::NewDeployment;
+pub use files::NewFile;
+pub use host_logs::LogBudget;
+pub use hosts::{HostChange, HostRemoved, RemovalGuard};
+pub use join::{JoinAttempt, JoinOutcome, NewJoinToken};
+pub use links::{HostLink, HostSession};
+pub use loads::{HostLoad, HostPorts, HostRows};
+pub use steps::{ProjectWrite, TimedReport};
+
+/// The shared store, extended with the hosting queries.
+#[derive(Debug, Clone)]
+pub struct Store(store::Store);
+
+impl From<store::Store> for Store {
+    fn from(store: store::Store) -> Self {
+        Self(store)
+    }
+}
+
+impl std::ops::Deref for Store {
+    type Target = store::Store;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}

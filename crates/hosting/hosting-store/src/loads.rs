@@ -1,0 +1,160 @@
+//! Snapshot reads of hosts: their load, for scheduling, and the inputs to one host's desired state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host_proto::id::{HostId, ProjectId, VolumeId};
+use host_proto::inventory::Inventory;
+use hosting_model::hosting::{Host, NetworkPlacement, ProjectSnapshot, RegistryCredential};
+use hosting_model::service::ServiceSpec;
+use store::error::StoreError;
+use store::secrets::SealedSecret;
+use store::sql::{Connection, Params, Row};
+
+use super::{files, hosts, json, projects};
+use crate::Store;
+
+/// A host and the resources on it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct HostLoad {
+    pub host: Host,
+    /// Number of replicas across all projects.
+    pub replicas: usize,
+    /// The networks of all projects on it, each with the name under which it can be joined.
+    pub networks: Vec<(String, NetworkPlacement)>,
+    /// Releases that publish ports and have replicas on it; empty unless requested.
+    pub ports: Vec<HostPorts>,
+    /// Its named volumes and foreign containers, if it has reported them.
+    pub inventory: Option<Inventory>,
+}
+
+/// The ports that a service publishes on a host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HostPorts {
+    pub project_id: ProjectId,
+    /// The service as `project/service`.
+    pub service: String,
+    /// The specification that it runs there.
+    pub spec: ServiceSpec,
+}
+
+/// The inputs to a host's desired state, except file contents.
+#[derive(Debug, Clone)]
+pub struct HostRows {
+    pub host: Host,
+    /// Projects with resources on it.
+    pub projects: Vec<ProjectSnapshot>,
+    /// Every credential for a registry with its sealed password.
+    pub registries: Vec<(RegistryCredential, SealedSecret)>,
+}
+
+impl Store {
+    /// Returns the load of the hosts in `among`, or of all hosts, sorted by name. `ports` includes the published ports.
+    pub async fn host_loads(
+        &self,
+        among: Option<Vec<HostId>>,
+        ports: bool,
+    ) -> Result<Vec<HostLoad>, StoreError> {
+        self.read_snapshot(move |reader| match among {
+            None => loads(&reader.conn, "TRUE", [], ports),
+            Some(ids) => {
+                let ids = json::encode(&ids, "host id")?;
+                loads(&reader.conn, "{} IN (SELECT value FROM json_each(?1))", [&ids], ports)
+            }
+        })
+        .await
+    }
+
+    /// Returns those of `ids` that belong to a project, on any host.
+    pub async fn known_volumes(&self, ids: Vec<VolumeId>) -> Result<BTreeSet<VolumeId>, StoreError> {
+        self.read_snapshot(move |reader| {
+            let ids = json::encode(&ids, "volume id")?;
+            let sql = "SELECT id FROM volume_place WHERE id IN (SELECT value FROM json_each(?1))";
+            let row = |row: &Row<'_>| json::parsed(row, 0, "volume id");
+            let known = json::rows(&mut reader.conn.prepare_cached(sql)?, [&ids], row)?;
+            Ok(known.into_iter().collect())
+        })
+        .await
+    }
+
+    /// Returns the inputs to a host's desired state.
+    pub async fn host_rows(&self, id: HostId) -> Result<Option<HostRows>, StoreError> {
+        let vault = self.vault();
+        self.read_snapshot(move |reader| {
+            let Some(host) = hosts::by_id(&reader.conn, &id)? else { return Ok(None) };
+            let projects = projects::on_host(&reader.conn, &id, &vault)?;
+            Ok(Some(HostRows { host, projects, registries: files::registries(&reader.conn)? }))
+        })
+        .await
+    }
+}
+
+/// `condition` is SQL in which `{}` stands for the host ID column.
+pub(super) fn loads<P: Params + Copy>(
+    conn: &Connection,
+    condition: &str,
+    params: P,
+    ports: bool,
+) -> Result<Vec<HostLoad>, StoreError> {
+    let columns = hosts::COLUMNS;
+    let sql = format!("SELECT {columns} FROM host WHERE {} ORDER BY name", condition.replace("{}", "id"));
+    let found = json::rows(&mut conn.prepare_cached(&sql)?, params, hosts::host)?;
+    let on_host = condition.replace("{}", "host_id");
+    let sql = format!(
+        "SELECT id, name, networks, volumes, created_at, version FROM project
+         WHERE id IN (SELECT project_id FROM network_place WHERE {on_host})"
+    );
+    let owners = json::rows(&mut conn.prepare_cached(&sql)?, params, projects::project)?;
+    let owners: BTreeMap<_, _> = owners.iter().map(|it| (&it.id, it)).collect();
+    let sql = format!(
+        "SELECT id, project_id, host_id, spec, subnet FROM network_place WHERE {on_host} ORDER BY id"
+    );
+    let mut networks: BTreeMap<HostId, Vec<_>> = BTreeMap::new();
+    for placement in json::rows(&mut conn.prepare_cached(&sql)?, params, projects::network)? {
+        let owner = owners.get(&placement.project_id).ok_or(StoreError::Corrupt("network"))?;
+        networks
+            .entry(placement.host_id.clone())
+            .or_default()
+            .push((placement.global_name(owner), placement));
+    }
+    let sql = format!("SELECT host_id, inventory FROM host_inventory WHERE {on_host}");
+    let row = |row: &Row<'_>| Ok((json::parsed(row, 0, "host id")?, json::read(row, 1, "inventory")?));
+    let mut inventories =
+        BTreeMap::<HostId, Inventory>::from_iter(json::rows(&mut conn.prepare_cached(&sql)?, params, row)?);
+    let condition = condition.replace("{}", "r.host_id");
+    let sql = format!("SELECT host_id, count(*) FROM replica r WHERE {condition} GROUP BY host_id");
+    let count = |row: &Row<'_>| {
+        let count = usize::try_from(row.get::<_, i64>(1)?).unwrap_or(0);
+        Ok((json::parsed::<HostId>(row, 0, "host id")?, count))
+    };
+    let counts = json::rows(&mut conn.prepare_cached(&sql)?, params, count)?;
+    let counts: BTreeMap<HostId, usize> = counts.into_iter().collect();
+    let mut used: BTreeMap<HostId, Vec<HostPorts>> = BTreeMap::new();
+    if ports {
+        let sql = format!(
+            "SELECT DISTINCT r.host_id, r.project_id, p.name || '/' || s.name, l.spec FROM replica r
+             JOIN service s ON s.id = r.service_id JOIN project p ON p.id = r.project_id
+             JOIN service_release l ON l.id = r.release_id
+             WHERE r.phase IN ('preparing', 'starting', 'serving') AND json_extract(l.spec, '$.ports') IS NOT NULL
+             AND r.job IS NULL AND {condition}"
+        );
+        let row = |row: &Row<'_>| {
+            let host_ports = HostPorts {
+                project_id: json::parsed(row, 1, "project id")?,
+                service: row.get(2)?,
+                spec: projects::spec(row, 3)?,
+            };
+            Ok((json::parsed::<HostId>(row, 0, "host id")?, host_ports))
+        };
+        for (host, host_ports) in json::rows(&mut conn.prepare_cached(&sql)?, params, row)? {
+            used.entry(host).or_default().push(host_ports);
+        }
+    }
+    let load = |host: Host| HostLoad {
+        replicas: counts.get(&host.id).copied().unwrap_or(0),
+        networks: networks.remove(&host.id).unwrap_or_default(),
+        ports: used.remove(&host.id).unwrap_or_default(),
+        inventory: inventories.remove(&host.id),
+        host,
+    };
+    Ok(found.into_iter().map(load).collect())
+}

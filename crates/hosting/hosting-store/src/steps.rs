@@ -1,0 +1,354 @@
+//! Writes scheduler steps atomically, and stores hosts' replica reports.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId, VolumeId};
+use host_proto::report::ReplicaReport;
+use hosting_model::hosting::{
+    DeploymentId, DeploymentState, ItemOutcome, NetworkPlacement, Phase, Replica, VolumePlacement,
+};
+use model::UnixMillis;
+use store::audit::{AuditEntry, record};
+use store::error::StoreError;
+use store::version::Expected;
+use store::webhooks;
+use store::webhooks::{Event, EventKind};
+use store::writer::{Db, Durability};
+
+use super::json;
+use crate::Store;
+
+/// One change to a project.
+#[derive(Debug, Clone)]
+pub enum ProjectWrite {
+    /// Creates or updates a network placement.
+    PutNetwork(NetworkPlacement),
+    /// Removes a network placement.
+    RemoveNetwork(NetworkId),
+    /// Creates a volume placement or updates its claims.
+    PutVolume(VolumePlacement),
+    /// Creates a replica.
+    AddReplica(Box<Replica>),
+    /// Creates the container of a job run.
+    AddJob(Box<hosting_model::hosting::JobContainer>),
+    /// Changes a job run.
+    Task(super::tasks::TaskWrite),
+    /// Advances a replica's phase.
+    Phase(ReplicaId, Phase),
+    /// Moves a replica to another release that has the same container.
+    SetRelease(ReplicaId, ReleaseId),
+    /// Pins a release to an image, by scope and digest, unless it has a pin in that scope.
+    PinImage(ReleaseId, String, String),
+    /// Deletes a replica's record.
+    DeleteReplica(ReplicaId),
+    /// Sets a service's outcome in a deployment.
+    Item(DeploymentId, ServiceId, ItemOutcome),
+    /// Updates a service's canary stages.
+    Canary(DeploymentId, ServiceId, Vec<hosting_model::service::canary::Stage>),
+    /// Sets a deployment's state and reason.
+    Deployment(DeploymentId, DeploymentState, Option<String>),
+    /// Marks a volume and its data for deletion. `Store::confirm_volumes_deleted` removes the record afterwards.
+    MarkVolumeForDeletion(VolumeId),
+    /// Drops the record of a volume on a dead host. Its data is not deleted.
+    AbandonVolume(VolumeId),
+    /// Sets or clears the project's adoption.
+    Adoption(Option<hosting_model::hosting::Adoption>),
+}
+
+/// A replica report with its timestamp.
+#[derive(Debug, Clone)]
+pub struct TimedReport {
+    pub report: ReplicaReport,
+    /// When the state and health last changed.
+    pub since: UnixMillis,
+}
+
+impl Store {
+    /// Applies writes and audit entries to a project, unless its version changed. Durable.
+    pub async fn write_steps(
+        &self,
+        project: ProjectId,
+        expected: Expected,
+        writes: Vec<ProjectWrite>,
+        entries: Vec<AuditEntry>,
+        now: UnixMillis,
+    ) -> Result<(), StoreError> {
+        self.write(Durability::Durable, writes.len(), move |db| {
+            let sql = "UPDATE project SET version = version + 1 WHERE id = ?1 RETURNING version - 1";
+            let mut update = db.conn.prepare_cached(sql)?;
+            let version = json::first(&mut update, [project.as_str()], |row| Ok(row.get::<_, i64>(0)?))?;
+            let version = version.ok_or(StoreError::Missing("project"))?;
+            expected.check(store::value::unsigned(version), "project")?;
+            writes.iter().try_for_each(|write| apply(db, &project, write, now))?;
+            entries.iter().try_for_each(|entry| record(db, entry))
+        })
+        .await
+    }
+
+    /// Stores a host's replica reports and returns the affected projects. Replicas of other hosts are ignored. May be
+    /// lost in a crash: hosts report again.
+    pub async fn report_replicas(
+        &self,
+        host: HostId,
+        reports: Vec<TimedReport>,
+    ) -> Result<BTreeSet<ProjectId>, StoreError> {
+        self.write(Durability::WriteBehind, reports.len(), move |db| {
+            let mut update = db.conn.prepare_cached(
+                "UPDATE replica SET report = ?3, reported_since = ?4 WHERE id = ?1 AND host_id = ?2
+                 RETURNING project_id",
+            )?;
+            let mut projects = BTreeSet::new();
+            for TimedReport { report, since } in &reports {
+                let text = json::encode(report, "replica report")?;
+                let row = (report.replica_id.as_str(), host.as_str(), text, since.0);
+                projects.extend(json::first(&mut update, row, |row| json::parsed(row, 0, "project id"))?);
+            }
+            Ok(projects)
+        })
+        .await
+    }
+
+    /// Deletes the records of replicas whose containers a host has removed as requested. Returns the affected projects.
+    pub async fn confirm_replicas_removed(
+        &self,
+        host: HostId,
+        ids: Vec<ReplicaId>,
+    ) -> Result<BTreeSet<ProjectId>, StoreError> {
+        self.write(Durability::Durable, ids.len(), move |db| {
+            let mut delete = db.conn.prepare_cached(
+                "DELETE FROM replica WHERE id = ?1 AND host_id = ?2 AND phase = 'removing' RETURNING project_id",
+            )?;
+            let mut projects = BTreeSet::new();
+            for id in &ids {
+                let row = (id.as_str(), host.as_str());
+                projects.extend(json::first(&mut delete, row, |row| json::parsed(row, 0, "project id"))?);
+            }
+            Ok(projects)
+        })
+        .await
+    }
+
+    /// Deletes the records of volumes that a host has deleted as requested. Returns the affected projects. Volumes not
+    /// marked for deletion are kept.
+    pub async fn confirm_volumes_deleted(
+        &self,
+        host: HostId,
+        ids: Vec<VolumeId>,
+    ) -> Result<BTreeSet<ProjectId>, StoreError> {
+        self.write(Durability::Durable, ids.len(), move |db| {
+            let mut delete = db.conn.prepare_cached(
+                "DELETE FROM volume_place WHERE id = ?1 AND host_id = ?2 AND doomed = 1 RETURNING project_id",
+            )?;
+            let mut projects = BTreeSet::new();
+            for id in &ids {
+                let row = (id.as_str(), host.as_str());
+                projects.extend(json::first(&mut delete, row, |row| json::parsed(row, 0, "project id"))?);
+            }
+            Ok(projects)
+        })
+        .await
+    }
+
+    /// Returns the replicas assigned to a host, with their phases.
+    pub async fn replicas_on(&self, host: HostId) -> Result<Vec<(ReplicaId, Phase)>, StoreError> {
+        self.read(move |reader| {
+            let sql = "SELECT id, phase FROM replica WHERE host_id = ?1";
+            let row = |row: &store::sql::Row<'_>| {
+                let phase: String = row.get(1)?;
+                let phase = Phase::of(&phase).ok_or(StoreError::Corrupt("replica phase"))?;
+                Ok((json::parsed(row, 0, "replica id")?, phase))
+            };
+            json::rows(&mut reader.conn.prepare_cached(sql)?, [host.as_str()], row)
+        })
+        .await
+    }
+
+    /// Returns the last address allocated on a network.
+    pub async fn last_address(&self, network: NetworkId) -> Result<Option<Ipv4Addr>, StoreError> {
+        self.read(move |reader| {
+            let sql = "SELECT last_ip FROM network_place WHERE id = ?1";
+            let row = |row: &store::sql::Row<'_>| json::parsed_optional(row, 0, "address");
+            Ok(json::first(&mut reader.conn.prepare_cached(sql)?, [network.as_str()], row)?.flatten())
+        })
+        .await
+    }
+}
+
+pub(super) fn outcome(outcome: &ItemOutcome) -> (&'static str, Option<&str>) {
+    match outcome {
+        ItemOutcome::Waiting => ("waiting", None),
+        ItemOutcome::Done => ("done", None),
+        ItemOutcome::Failed(reason) => ("failed", Some(reason)),
+    }
+}
+
+pub(super) fn apply(
+    db: &mut Db<'_>,
+    project: &ProjectId,
+    write: &ProjectWrite,
+    now: UnixMillis,
+) -> Result<(), StoreError> {
+    match write {
+        ProjectWrite::PutNetwork(placement) => insert_network(db, placement)?,
+        ProjectWrite::RemoveNetwork(id) => {
+            db.conn.prepare_cached("DELETE FROM network_place WHERE id = ?1")?.execute([id.as_str()])?;
+        }
+        ProjectWrite::PutVolume(placement) => insert_volume(db, placement)?,
+        ProjectWrite::AddReplica(replica) => insert_replica(db, project, replica)?,
+        ProjectWrite::AddJob(job) => {
+            insert_replica(db, project, &job.replica)?;
+            let row = (json::encode(&(&job.task_id, &job.command), "job")?, job.replica.id.as_str());
+            db.conn.execute("UPDATE replica SET job = $1 WHERE id = $2", row)?;
+        }
+        ProjectWrite::Task(write) => super::tasks::apply(db, write, now)?,
+        ProjectWrite::Phase(id, phase) => {
+            let sql = "UPDATE replica SET phase = ?2, phase_since = ?3 WHERE id = ?1";
+            db.conn.prepare_cached(sql)?.execute((id.as_str(), phase.as_str(), now.0))?;
+        }
+        ProjectWrite::SetRelease(id, release) => {
+            let sql = "UPDATE replica SET release_id = ?2 WHERE id = ?1";
+            db.conn.prepare_cached(sql)?.execute((id.as_str(), release.as_str()))?;
+        }
+        ProjectWrite::PinImage(id, scope, digest) => pin_image(db, id, scope, digest)?,
+        ProjectWrite::DeleteReplica(id) => {
+            db.conn.prepare_cached("DELETE FROM replica WHERE id = ?1")?.execute([id.as_str()])?;
+        }
+        ProjectWrite::Item(deployment, service, result) => {
+            let (status, reason) = outcome(result);
+            let sql = "UPDATE deployment_item SET outcome = ?3, reason = ?4 WHERE deployment_id = ?1 AND service_id = ?2";
+            db.conn.prepare_cached(sql)?.execute((deployment.0, service.as_str(), status, reason))?;
+        }
+        ProjectWrite::Canary(deployment, service, stages) => {
+            let sql = "UPDATE deployment_item SET canary = ?3 WHERE deployment_id = ?1 AND service_id = ?2";
+            db.conn.execute(sql, (deployment.0, service.as_str(), json::encode(stages, "canary")?))?;
+        }
+        ProjectWrite::Deployment(id, state, reason) => advance(db, *id, *state, reason.as_deref(), now)?,
+        ProjectWrite::AbandonVolume(id) => {
+            db.conn.execute("DELETE FROM volume_place WHERE id = $1", [id.as_str()])?;
+        }
+        ProjectWrite::Adoption(adoption) => super::adoption::put(db.conn, project, adoption.as_ref())?,
+        ProjectWrite::MarkVolumeForDeletion(id) => {
+            let sql = "UPDATE volume_place SET doomed = 1 WHERE id = ?1";
+            db.conn.prepare_cached(sql)?.execute([id.as_str()])?;
+        }
+    }
+    Ok(())
+}
+
+fn advance(
+    db: &Db<'_>,
+    id: DeploymentId,
+    state: DeploymentState,
+    reason: Option<&str>,
+    now: UnixMillis,
+) -> Result<(), StoreError> {
+    if state == DeploymentState::RollingBack {
+        raise_failure(db, id, reason.unwrap_or_default(), now)?;
+    }
+    let finished = state.is_finished().then_some(now.0);
+    let sql =
+        "UPDATE deployment SET state = ?2, reason = coalesce(?3, reason), finished_at = ?4 WHERE id = ?1";
+    db.conn.prepare_cached(sql)?.execute((id.0, state.as_str(), reason, finished))?;
+    if state == DeploymentState::Done {
+        db.conn
+            .prepare_cached(
+                "UPDATE service SET current = (SELECT to_release FROM deployment_item
+                 WHERE deployment_id = ?1 AND service_id = service.id)
+                 WHERE id IN (SELECT service_id FROM deployment_item WHERE deployment_id = ?1)",
+            )?
+            .execute([id.0])?;
+    }
+    if state.is_finished() {
+        // Delete removed services that have no replicas left; their releases cascade.
+        db.conn
+            .prepare_cached(
+                "DELETE FROM service WHERE current IS NULL
+                 AND id IN (SELECT service_id FROM deployment_item WHERE deployment_id = ?1)
+                 AND NOT EXISTS (SELECT 1 FROM replica WHERE service_id = service.id)
+                 AND ?2 = 'done'",
+            )?
+            .execute((id.0, state.as_str()))?;
+    }
+    Ok(())
+}
+
+/// Sends only the first line of the reason: the rest quotes container logs.
+fn raise_failure(db: &Db<'_>, id: DeploymentId, reason: &str, now: UnixMillis) -> Result<(), StoreError> {
+    let sql = "SELECT p.name FROM deployment d JOIN project p ON p.id = d.project_id
+               WHERE d.id = $1 AND d.state = 'running'";
+    let project = json::first(&mut db.conn.prepare_cached(sql)?, [id.0], |row| Ok(row.get::<_, String>(0)?))?;
+    let Some(project) = project else { return Ok(()) };
+    let (id, reason) = (id.0.to_string(), reason.lines().next().unwrap_or_default());
+    let text = format!("Deployment {id} of {project} failed and is rolling back: {reason}");
+    let data = serde_json::json!({"deployment": id, "project": project, "reason": reason});
+    webhooks::raise(db, &Event { kind: EventKind::DeploymentFailed, text, data }, now)
+}
+
+fn insert_network(db: &Db<'_>, placement: &NetworkPlacement) -> Result<(), StoreError> {
+    let sql = "INSERT INTO network_place (id, project_id, host_id, spec, subnet) VALUES (?1, ?2, ?3, ?4, ?5)
+               ON CONFLICT (id) DO UPDATE SET spec = excluded.spec";
+    db.conn.prepare_cached(sql)?.execute((
+        placement.id.as_str(),
+        placement.project_id.as_str(),
+        placement.host_id.as_str(),
+        json::encode(&placement.spec, "network")?,
+        placement.subnet.to_string(),
+    ))?;
+    Ok(())
+}
+
+fn insert_volume(db: &Db<'_>, placement: &VolumePlacement) -> Result<(), StoreError> {
+    let sql = "INSERT INTO volume_place (id, project_id, host_id, spec, doomed, created_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
+               ON CONFLICT (id) DO UPDATE SET spec = excluded.spec";
+    db.conn.prepare_cached(sql)?.execute((
+        placement.id.as_str(),
+        placement.project_id.as_str(),
+        placement.host_id.as_str(),
+        json::encode(&placement.spec, "volume")?,
+        placement.pending_deletion,
+        placement.created_at.0,
+    ))?;
+    Ok(())
+}
+
+fn insert_replica(db: &Db<'_>, project: &ProjectId, replica: &Replica) -> Result<(), StoreError> {
+    let addresses: Vec<(&str, Ipv4Addr)> =
+        replica.addresses.iter().map(|it| (it.network_id.as_str(), it.ip)).collect();
+    db.conn
+        .prepare_cached(
+            "INSERT INTO replica (id, service_id, project_id, release_id, host_id, number, phase, phase_since, addresses,
+             created_at) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)",
+        )?
+        .execute((
+            replica.id.as_str(),
+            replica.service_id.as_str(),
+            project.as_str(),
+            replica.release_id.as_str(),
+            replica.host_id.as_str(),
+            replica.number,
+            replica.phase.as_str(),
+            replica.phase_since.0,
+            json::encode(&addresses, "address")?,
+            replica.created_at.0,
+        ))?;
+    for address in &replica.addresses {
+        db.conn
+            .prepare_cached("UPDATE network_place SET last_ip = ?2 WHERE id = ?1")?
+            .execute((address.network_id.as_str(), address.ip.to_string()))?;
+    }
+    Ok(())
+}
+
+fn pin_image(db: &Db<'_>, id: &ReleaseId, scope: &str, digest: &str) -> Result<(), StoreError> {
+    let mut select = db.conn.prepare_cached("SELECT spec FROM service_release WHERE id = $1")?;
+    let Some(mut spec) = json::first(&mut select, [id.as_str()], |row| super::projects::spec(row, 0))? else {
+        return Ok(());
+    };
+    spec.image_pins.entry(scope.to_owned()).or_insert_with(|| digest.to_owned());
+    db.conn.execute(
+        "UPDATE service_release SET spec = $1 WHERE id = $2",
+        (json::encode(&spec, "release")?, id.as_str()),
+    )?;
+    Ok(())
+}

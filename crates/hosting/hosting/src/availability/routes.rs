@@ -1,0 +1,278 @@
+//! Routes for failover, fencing, drain, placement and usage history.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use host_proto::Moment;
+use hosting_api::availability::{
+    Drain, DrainRequest, Failover, FenceRequest, HostOutage, ServicePlacement, Usage, UsagePoint,
+};
+use hosting_core::services::views::HostViewQuery;
+use hosting_model::hosting::{Host, HostMode};
+use hosting_store::{HostChange, ProjectWrite};
+use model::Role;
+use scheduler::Presence;
+use serde_json::json;
+use server_base::charts::{INTERVAL, TOTAL};
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, PathPart, PathParts};
+use store::{AuditEntry, Expected};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::{drain, placement};
+use crate::context::{Context, find_host};
+use crate::services::services::find_service;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(show_failover))
+        .routes(routes!(fail_over_host))
+        .routes(routes!(fence_host))
+        .routes(routes!(show_drain, drain_host))
+        .routes(routes!(undrain_host))
+        .routes(routes!(show_placement))
+        .routes(routes!(total_usage))
+        .routes(routes!(host_usage))
+        .routes(routes!(service_usage))
+}
+
+/// Lists unresponsive hosts with their countdown to failover.
+#[utoipa::path(get, path = "/failover", operation_id = "show_failover",
+    tag = "hosts",
+    responses((status = OK, description = "The timers and hosts.", body = Failover)))]
+async fn show_failover(State(context): State<Context>, caller: Caller) -> Result<Json<Failover>, ApiError> {
+    let live = &context.services.live;
+    let monitor = live.monitor().clone();
+    let timestamp = |at: Moment| clock::rfc3339(clock::now().after(at.since(live.now())));
+    let hosts = context.store.hosts().await?.into_iter().filter_map(|host| {
+        let outage = monitor.outages().get(&host.id).filter(|_| caller.can_access_host(&host.labels))?;
+        Some(HostOutage {
+            id: host.id.to_string(),
+            name: host.name,
+            state: outage.stage.as_str().to_owned(),
+            failover_at: outage.failover_at.map(timestamp),
+        })
+    });
+    Ok(Json(Failover {
+        offline_after_seconds: live.timers.offline_after.as_secs(),
+        failover_after_seconds: live.timers.failover_after.as_secs(),
+        held_until: monitor.held_until().map(timestamp),
+        hosts: hosts.collect(),
+    }))
+}
+
+/// Starts an offline host's stateless replicas elsewhere without waiting. Requires the operator role.
+#[utoipa::path(post, path = "/hosts/{host}/failover", operation_id = "fail_over_host",
+    tag = "hosts",
+    params(("host" = String, Path, description = "The host's name.")),
+    responses((status = NO_CONTENT, description = "The host has failed over.")))]
+async fn fail_over_host(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Operator)?;
+    fail_over(&context, &caller, &find_host(&context, &name).await?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Declares an offline host dead: cordons it and starts its stranded replicas elsewhere. Requires the admin role.
+#[utoipa::path(post, path = "/hosts/{host}/fence", operation_id = "fence_host",
+    tag = "hosts", request_body = FenceRequest,
+    params(("host" = String, Path, description = "The host's name.")),
+    responses((status = NO_CONTENT, description = "The replicas are being rescheduled.")))]
+async fn fence_host(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    Body(request): Body<FenceRequest>,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    let host = find_host(&context, &name).await?;
+    let mut projects = context.store.projects_on(host.id.clone()).await?;
+    if let Some(project) = &request.project {
+        projects.retain(|it| it.project.name == *project);
+        if projects.is_empty() {
+            return Err(ApiError::not_found(format!("there is no project {project} on {}", host.name)));
+        }
+    }
+    require_offline(&context, &host)?;
+    for world in &projects {
+        let hosts =
+            context.services.host_views(&HostViewQuery::project_hosts(world, true).all_hosts()).await?;
+        scheduler::mobility::check_fence(world, &host, request.empty_volumes, &hosts)
+            .map_err(ApiError::conflict)?;
+    }
+    for world in projects {
+        let (replicas, volumes) = scheduler::mobility::fenced(&world, &host, request.empty_volumes);
+        let names: Vec<_> = volumes.iter().map(|it| &it.spec.name).collect();
+        let detail = json!({ "project": world.project.name, "replicas": replicas.len(), "volumes": names });
+        let entries = vec![entry(&caller, "host.fence", &host).with(None, Some(detail))];
+        let writes = replicas.iter().map(|it| ProjectWrite::DeleteReplica(it.id.clone()));
+        let writes =
+            writes.chain(volumes.iter().map(|it| ProjectWrite::AbandonVolume(it.id.clone()))).collect();
+        let abandoned = volumes.iter().map(|it| scheduler::desired::engine_volume_name(&world, it)).collect();
+        context.store.forget_volumes(host.id.clone(), abandoned).await?;
+        let expected = Expected::OneOf(vec![world.project.version]);
+        context.store.write_steps(world.project.id.clone(), expected, writes, entries, clock::now()).await?;
+        context.services.enqueue_reconcile(world.project.id);
+        context.hub.projects_changed([world.project.name]);
+    }
+    set_mode(&context, &host, HostMode::Cordoned, entry(&caller, "host.change", &host)).await?;
+    fail_over(&context, &caller, &host).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Previews a drain, or shows its progress.
+#[utoipa::path(get, path = "/hosts/{host}/drain", operation_id = "show_drain",
+    tag = "hosts",
+    params(("host" = String, Path, description = "The host's name.")),
+    responses((status = OK, description = "The host's replicas.", body = Drain)))]
+async fn show_drain(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<Drain>, ApiError> {
+    Ok(Json(drain::status(&context.services, &find_host(&context, &name).await?).await?))
+}
+
+/// Moves a host's replicas to other hosts. Requires the operator role.
+#[utoipa::path(post, path = "/hosts/{host}/drain", operation_id = "drain_host",
+    tag = "hosts", request_body = DrainRequest,
+    params(("host" = String, Path, description = "The host's name.")),
+    responses((status = OK, description = "The host's replicas.", body = Drain)))]
+async fn drain_host(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    Body(request): Body<DrainRequest>,
+) -> Result<Json<Drain>, ApiError> {
+    caller.require(Role::Operator)?;
+    let host = find_host(&context, &name).await?;
+    if request.stop && host.mode != HostMode::Maintenance {
+        let items = drain::status(&context.services, &host).await?.items;
+        if items.iter().any(|it| it.action != "stay") {
+            return Err(ApiError::conflict("some replicas can still move; drain without stop first"));
+        }
+    }
+    // Only an undrain starts stopped replicas again.
+    let stops = request.stop || host.mode == HostMode::Maintenance;
+    let mode = if stops { HostMode::Maintenance } else { HostMode::Draining };
+    let host = set_mode(&context, &host, mode, entry(&caller, "host.drain", &host)).await?;
+    Ok(Json(drain::status(&context.services, &host).await?))
+}
+
+/// Ends a drain: stopped replicas start, and the host takes new ones. Requires the operator role.
+#[utoipa::path(post, path = "/hosts/{host}/undrain", operation_id = "undrain_host",
+    tag = "hosts",
+    params(("host" = String, Path, description = "The host's name.")),
+    responses((status = OK, description = "The host's replicas.", body = Drain)))]
+async fn undrain_host(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<Drain>, ApiError> {
+    caller.require(Role::Operator)?;
+    let host = find_host(&context, &name).await?;
+    let host = set_mode(&context, &host, HostMode::Normal, entry(&caller, "host.undrain", &host)).await?;
+    Ok(Json(drain::status(&context.services, &host).await?))
+}
+
+/// Explains where a service's replicas are.
+#[utoipa::path(get, path = "/services/{project}/{service}/placement", operation_id = "show_placement",
+    tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = OK, description = "The reasons.", body = ServicePlacement)))]
+async fn show_placement(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Json<ServicePlacement>, ApiError> {
+    let (world, service) = find_service(&context, &project, &name).await?;
+    let hosts = context.services.host_views(&HostViewQuery::project_hosts(&world, true).all_hosts()).await?;
+    let mut explained = placement::explain(&world, &service, &hosts);
+    explained.refusals.retain(|name, _| {
+        hosts.iter().any(|it| it.host.name == *name && caller.can_access_host(&it.host.labels))
+    });
+    Ok(Json(explained))
+}
+
+/// Shows resource usage and ingress traffic over time, summed over all hosts.
+#[utoipa::path(get, path = "/usage", operation_id = "total_usage", tag = "hosts",
+    responses((status = OK, description = "The samples.", body = Usage)))]
+async fn total_usage(State(context): State<Context>, _: Caller) -> Json<Usage> {
+    usage(&context, TOTAL)
+}
+
+/// Shows a host's resource usage over time.
+#[utoipa::path(get, path = "/hosts/{host}/usage", operation_id = "host_usage",
+    tag = "hosts",
+    params(("host" = String, Path, description = "The host's name.")),
+    responses((status = OK, description = "The samples.", body = Usage)))]
+async fn host_usage(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<Usage>, ApiError> {
+    Ok(usage(&context, find_host(&context, &name).await?.id.as_str()))
+}
+
+/// Shows a service's resource usage over time, summed over its replicas.
+#[utoipa::path(get, path = "/services/{project}/{service}/usage", operation_id = "service_usage",
+    tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = OK, description = "The samples.", body = Usage)))]
+async fn service_usage(
+    State(context): State<Context>,
+    _: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Json<Usage>, ApiError> {
+    Ok(usage(&context, find_service(&context, &project, &name).await?.1.id.as_str()))
+}
+
+fn usage(context: &Context, id: &str) -> Json<Usage> {
+    let point =
+        |at, (cpu, memory_bytes, requests, errors)| UsagePoint { at, cpu, memory_bytes, requests, errors };
+    Json(Usage {
+        interval_seconds: INTERVAL.as_secs(),
+        points: context.services.live.chart.points(id, point),
+    })
+}
+
+fn entry(caller: &Caller, action: &'static str, host: &Host) -> AuditEntry {
+    caller.entry(action, format!("host/{}", host.name))
+}
+
+fn require_offline(context: &Context, Host { id, name, .. }: &Host) -> Result<(), ApiError> {
+    if context.services.live.presence(id) == Presence::Offline {
+        return Ok(());
+    }
+    Err(ApiError::conflict(format!("{name} is not offline; to empty it, run muster hosts drain {name}")))
+}
+
+async fn fail_over(context: &Context, caller: &Caller, host: &Host) -> Result<(), ApiError> {
+    require_offline(context, host)?;
+    context.store.set_failed_over(host.id.clone(), true, entry(caller, "host.failover", host)).await?;
+    context.services.live.monitor().fail_over(host.id.clone());
+    Ok(())
+}
+
+async fn set_mode(
+    context: &Context,
+    host: &Host,
+    mode: HostMode,
+    entry: AuditEntry,
+) -> Result<Host, ApiError> {
+    let change = HostChange { mode: Some(mode), ..HostChange::default() };
+    let host = context.store.change_host(host.id.clone(), change, Expected::Any, entry).await?;
+    context.services.live.state_changed(&host.id);
+    context.services.retry_unplaced();
+    context.services.enqueue_projects_on(&host.id).await?;
+    context.hub.hosts_changed([host.id.to_string()]);
+    Ok(host)
+}

@@ -1,0 +1,83 @@
+//! Background tasks: the failover timers and the usage sampler.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hosting_core::services::Services;
+use scheduler::failover::{Monitor, Stage};
+use serde_json::json;
+use server_base::tasks::every;
+use server_base::{charts, clock, error_chain, lock};
+use store::webhooks::{Event, EventKind};
+use store::{AuditEntry, StoreError};
+
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Advances the failover timers and applies the resulting changes.
+pub(crate) async fn watch(services: Arc<Services>) {
+    let mut applied = services.live.monitor().clone();
+    let mut ticks = every(TICK_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let current = services.live.tick();
+        match apply(&services, &applied, &current).await {
+            Ok(()) => applied = current,
+            Err(error) => {
+                tracing::error!(error = %error_chain(&error), "failed to record a host's outage; retrying")
+            }
+        }
+    }
+}
+
+async fn apply(services: &Services, before: &Monitor, after: &Monitor) -> Result<(), StoreError> {
+    if before.held_until().is_none() && after.held_until().is_some() {
+        let hosts = after.outages().len();
+        tracing::warn!("{hosts} hosts are silent; rescheduling is on hold (see muster hosts failover)");
+    }
+    let hosts: BTreeSet<_> = before.outages().keys().chain(after.outages().keys()).collect();
+    if hosts.iter().any(|id| before.is_reachable(id) != after.is_reachable(id)) {
+        services.live.connected().iter().for_each(|id| services.live.state_changed(id));
+    }
+    for id in hosts.into_iter().filter(|id| before.stage(id) != after.stage(id)) {
+        let is_offline = |monitor: &Monitor| monitor.stage(id).is_some_and(|it| it != Stage::Silent);
+        if is_offline(after)
+            && !is_offline(before)
+            && let Some(host) = services.store.host(id.as_str()).await?
+        {
+            let text = format!("Host {} is offline.", host.name);
+            let data = json!({"host": host.name, "host_id": id.as_str()});
+            let event = Event { kind: EventKind::HostOffline, text, data };
+            services.store.raise_event(event, clock::now()).await?;
+        }
+        let failed_over = after.is_failed_over(id);
+        if failed_over != before.is_failed_over(id)
+            && let Some(host) = services.store.host(id.as_str()).await?
+        {
+            let (action, description) = match failed_over {
+                true => ("host.failover", "is still offline; starting its stateless replicas elsewhere"),
+                false => ("host.return", "is back; removing duplicate replicas"),
+            };
+            let entry = AuditEntry::of_system(clock::now(), action, format!("host/{}", host.name));
+            services.store.set_failed_over(id.clone(), failed_over, entry).await?;
+            tracing::warn!(host = %id, "host {} {description}", host.name);
+            services.retry_unplaced();
+        }
+        services.enqueue_projects_on(id).await?;
+        services.hub.hosts_changed([id.to_string()]);
+    }
+    Ok(())
+}
+
+/// Appends to the usage history.
+pub(crate) async fn sample_usage(services: Arc<Services>) {
+    services.live.chart.load(&services.store).await;
+    let mut ticks = every(charts::INTERVAL);
+    loop {
+        ticks.tick().await;
+        let Ok(known) = services.store.service_counts().await else { continue };
+        let known: BTreeSet<_> = known.keys().map(|id| id.as_str()).collect();
+        let usage = lock(&services.live.usage).sample(clock::now(), |id| known.contains(id));
+        services.live.chart.sample(&services.store, usage).await;
+    }
+}

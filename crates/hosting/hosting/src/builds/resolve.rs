@@ -1,0 +1,266 @@
+//! Resolves the image of each service with `build:`, to a finished build with the same inputs or to a placeholder.
+
+use std::collections::BTreeMap;
+
+use compose::{Problem, Severity};
+use host_proto::desired::is_sha256;
+use host_proto::task::{BUILT_IN_REGISTRY, Recipe, Source, is_remote};
+use hosting_api::builds::{BuildFiles, BuildInputs};
+use hosting_api::services::Deploy;
+use hosting_core::services::Services;
+use hosting_core::services::deploy::{DeployError, ValidatedDeployment};
+use hosting_model::ImageRef;
+use hosting_model::hosting::{HostMode, Task, TaskKind};
+use hosting_model::service::{ContainerSpec, Pull};
+use hosting_store::tasks::TaskFilter;
+use scheduler::{Presence, platform};
+use server_base::clock;
+
+use super::platforms::Fleet;
+
+/// Maximum number of blobs per build context.
+const MAX_CHUNKS: usize = 16_384;
+
+/// An image that a deployment needs.
+pub(crate) struct RequiredImage {
+    /// The first service that runs it.
+    pub(crate) service: String,
+    /// Hash of the recipe and the registry.
+    pub(crate) fingerprint: String,
+    pub(crate) repository: String,
+    pub(crate) recipe: Recipe,
+    pub(crate) build: compose::Build,
+    /// The finished or running build task.
+    pub(crate) task: Option<Task>,
+    /// The image recorded in a stored source for the same inputs.
+    stored_image: Option<String>,
+}
+
+impl RequiredImage {
+    /// The pushed image, once there is one.
+    pub(crate) fn image(&self) -> Option<String> {
+        self.stored_image.clone().or_else(|| self.task.as_ref()?.image())
+    }
+
+    /// Returns the line that describes this build in a deployment plan.
+    pub(crate) fn plan_line(&self) -> String {
+        let platform = self.recipe.platform.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
+        format!("* {}: build {}{platform}", self.service, self.repository)
+    }
+
+    /// The pushed image, or a placeholder.
+    fn reference(&self) -> Result<ImageRef, DeployError> {
+        let image = self.image().unwrap_or_else(|| format!("{}:pending", self.repository));
+        image.parse().map_err(|error| DeployError::Input(format!("{}: {error}", self.service)))
+    }
+}
+
+/// The images of one `build:` section, by platform.
+type PlatformImages = BTreeMap<Option<String>, ImageRef>;
+
+fn apply_built_images(container: &mut ContainerSpec, built: &PlatformImages) {
+    let wanted = container.engine.platform.as_deref().map(platform::architecture);
+    let matching = built.iter().find(|(it, _)| it.as_deref().map(platform::architecture) == wanted);
+    let Some((platform, image)) = matching.or(built.first_key_value()) else { return };
+    container.image = image.clone();
+    container.pull = Pull::Missing;
+    if built.len() > 1 && wanted.is_none() {
+        container.platform_images =
+            built.iter().filter_map(|(platform, image)| Some((platform.clone()?, image.clone()))).collect();
+    } else if wanted.is_none() {
+        container.engine.platform.clone_from(platform);
+    }
+}
+
+fn recipe(service: &str, build: &compose::Build, files: Option<&BuildFiles>) -> Result<Recipe, DeployError> {
+    let source = |context: &String| match files.and_then(|it| it.contexts.get(context)) {
+        _ if is_remote(context) => Ok(Source::Remote(context.clone())),
+        Some(chunks) if chunks.len() <= MAX_CHUNKS && chunks.iter().all(|it| is_sha256(it)) => {
+            Ok(Source::Archive(chunks.clone()))
+        }
+        Some(_) => Err(DeployError::Input(format!(
+            "{service}: a context must be at most {MAX_CHUNKS} SHA-256 hashes"
+        ))),
+        None => Err(DeployError::Refused(vec![format!(
+            "{service} is built from {context}, which was not uploaded; deploy it with the CLI: muster deploy"
+        )])),
+    };
+    let named = build.additional_contexts.iter().map(|(name, context)| Ok((name.clone(), source(context)?)));
+    let dockerfile = match is_remote(&build.context) {
+        true => build.dockerfile.clone(),
+        false => build.dockerfile_inline.clone().or_else(|| files.map(|it| it.dockerfile.clone())),
+    };
+    Ok(Recipe {
+        context: source(&build.context)?,
+        additional_contexts: named.collect::<Result<_, DeployError>>()?,
+        dockerfile: dockerfile.unwrap_or_default(),
+        ..build.recipe.clone()
+    })
+}
+
+/// `muster.internal/PROJECT/SERVICE`, or `REGISTRY/PROJECT-SERVICE`, since Docker Hub allows no deeper names.
+fn repository(registry: Option<&str>, project: &str, service: &str) -> String {
+    let [project, service] = [project, service].map(|name| {
+        let words: Vec<_> =
+            name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty()).collect();
+        if words.is_empty() { "image".to_owned() } else { words.join("-").to_ascii_lowercase() }
+    });
+    match registry {
+        Some(registry) => format!("{registry}/{project}-{service}"),
+        None => format!("{BUILT_IN_REGISTRY}/{project}/{service}"),
+    }
+}
+
+fn build_ignored_warning(service: &compose::Service) -> Problem {
+    Problem {
+        file: service.file.clone(),
+        line: service.line,
+        column: 0,
+        path: format!("services.{}.build", service.name),
+        severity: Severity::Warning,
+        priority: compose::Priority::Normal,
+        text: "ignored: the image is pulled, not built; to build it, pass --build or set pull_policy: build"
+            .to_owned(),
+    }
+}
+
+/// Parses a deploy request and lists the distinct images that its `build:` sections describe.
+pub(super) async fn read_with_builds(
+    services: &Services,
+    scope: Option<&model::Scope>,
+    project: &str,
+    body: &Deploy,
+) -> Result<(ValidatedDeployment, Vec<RequiredImage>), DeployError> {
+    let mut deployment = services.validate_deployment(project, body).await?;
+    let known = std::mem::take(&mut deployment.source.images);
+    let compose = &mut deployment.compose;
+    let inputs = deployment
+        .source
+        .request
+        .build
+        .clone()
+        .unwrap_or_else(|| BuildInputs { never: true, ..BuildInputs::default() });
+    let (mut required, mut images): (Vec<RequiredImage>, _) = (Vec::new(), BTreeMap::new());
+    if compose.services.iter().all(|it| it.build.is_none()) {
+        return Ok((deployment, required));
+    }
+    let mut fleet = fleet(services, project, compose.builder.host.clone()).await?;
+    fleet.hosts.retain(|(host, _)| scope.is_none_or(|it| it.allows_placement(&host.labels)));
+    let (all_services, registry) = (compose.services.clone(), compose.builder.registry.as_deref());
+    for service in &mut compose.services {
+        let Some(build) = service.build.take() else { continue };
+        let files = inputs.services.get(&service.name);
+        let lacks_files = files.is_none() && build.local_contexts().next().is_some();
+        if !build.should_build(inputs.always, inputs.never) || (build.has_image && lacks_files) {
+            compose.warnings.push(build_ignored_warning(service));
+            continue;
+        }
+        let (recipe, name) = (recipe(&service.name, &build, files)?, &service.spec.container.image);
+        let uses_image = |it: &&compose::Service| {
+            it.name == service.name || (it.build.is_none() && it.spec.container.image == *name)
+        };
+        let mut built = PlatformImages::new();
+        for (platform, is_required) in fleet.platforms(&build, all_services.iter().filter(uses_image)) {
+            let recipe = Recipe { platform: platform.clone().or(recipe.platform.clone()), ..recipe.clone() };
+            let text = serde_json::to_vec(&(&recipe, registry)).unwrap_or_default();
+            let fingerprint = hex::encode(services.sealer.fingerprint("build", &text));
+            let stored_image = existing_image(services, known.get(&fingerprint).cloned()).await?;
+            let task = match stored_image {
+                Some(_) => None,
+                None => find_reusable_build(services, project, &fingerprint, &recipe, &inputs).await?,
+            };
+            if !is_required && stored_image.is_none() && task.as_ref().and_then(Task::image).is_none() {
+                continue;
+            }
+            let index = required.iter().position(|it| it.fingerprint == fingerprint).unwrap_or_else(|| {
+                let repository = repository(registry, project, &service.name);
+                let (service, build) = (service.name.clone(), build.clone());
+                required.push(RequiredImage {
+                    service,
+                    fingerprint,
+                    repository,
+                    recipe,
+                    build,
+                    task,
+                    stored_image,
+                });
+                required.len() - 1
+            });
+            built.insert(platform, required[index].reference()?);
+        }
+        let name = name.to_string();
+        apply_built_images(&mut service.spec.container, &built);
+        images.insert(name, built);
+    }
+    // Other services can name a built image, as they can under Compose.
+    for container in compose.services.iter_mut().map(|it| &mut it.spec.container) {
+        if let Some(built) = images.get(&container.image.to_string()) {
+            apply_built_images(container, built);
+        }
+    }
+    deployment.source.images =
+        required.iter().filter_map(|it| Some((it.fingerprint.clone(), it.image()?))).collect();
+    Ok((deployment, required))
+}
+
+async fn fleet(services: &Services, project: &str, builder: Option<String>) -> Result<Fleet, DeployError> {
+    let hosts = services.store.hosts().await?.into_iter().map(|host| {
+        let is_online = services.live.scheduler_inputs(&host.id).presence == Presence::Online;
+        let is_available = is_online && host.mode == HostMode::Normal && host.facts.docker.is_some();
+        (host, is_available)
+    });
+    let hosts = hosts.collect();
+    Ok(Fleet { hosts, world: services.store.project(project).await?, builder })
+}
+
+/// Finds a build to reuse: one that the request names, otherwise the latest with the same inputs. The content
+/// behind a URL may have changed, so a build with a remote context is reused only by ID.
+async fn find_reusable_build(
+    services: &Services,
+    project: &str,
+    fingerprint: &str,
+    recipe: &Recipe,
+    inputs: &BuildInputs,
+) -> Result<Option<Task>, DeployError> {
+    let (project, name) = (Some(project.to_owned()), Some(fingerprint.to_owned()));
+    let filter = TaskFilter { kinds: vec![TaskKind::Build], project, name, ..TaskFilter::default() };
+    let builds = services.store.tasks(filter).await?;
+    let is_fixed = recipe.sources().all(|it| matches!(it, Source::Archive(_)));
+    let reuse = is_fixed && !(inputs.always || inputs.no_cache || inputs.pull);
+    let named = builds.iter().find(|it| inputs.ids.iter().any(|id| id == it.id.as_str()));
+    let latest =
+        || builds.iter().find(|it| reuse && !it.cancelling && (it.outcome.is_none() || it.has_succeeded()));
+    let Some(task) = named.or_else(latest) else { return Ok(None) };
+    let exists = task.image().is_none() || existing_image(services, task.image()).await?.is_some();
+    Ok(exists.then(|| task.clone()))
+}
+
+/// Returns the image, unless it was deleted from the built-in registry.
+async fn existing_image(services: &Services, image: Option<String>) -> Result<Option<String>, DeployError> {
+    let Some(image) = image else { return Ok(None) };
+    let built_in = image.strip_prefix(BUILT_IN_REGISTRY).and_then(|it| it.strip_prefix('/')?.split_once('@'));
+    let exists = match built_in {
+        // Touching the image also protects it from garbage collection until it is deployed.
+        Some((repository, digest)) => {
+            services.store.touch_image(repository.to_owned(), digest.to_owned(), clock::now()).await?
+        }
+        None => true,
+    };
+    Ok(exists.then_some(image))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_project_and_service_name_gives_a_valid_repository() {
+        for (project, service, expected) in
+            [("shop", "web", "shop/web"), ("a___b-", "My.App_", "a-b/my-app"), ("x", "_", "x/image")]
+        {
+            let name = repository(None, project, service);
+            assert_eq!(name, format!("muster.internal/{expected}"));
+            assert!(name.parse::<ImageRef>().is_ok());
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Shared state for hosting routes.
+
+pub(crate) mod scope;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use hosting_core::services::Services;
+use hosting_model::hosting::Host;
+use model::Role;
+use server_base::blobs::files::FileBlobs;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+
+use crate::hosts::install::AgentBinaries;
+
+/// Hosting state plus the server's shared context, to which it dereferences. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Context {
+    pub(crate) base: server_base::Context,
+    pub(crate) store: hosting_store::Store,
+    pub(crate) services: Arc<Services>,
+    pub(crate) agents: Arc<AgentBinaries>,
+    pub(crate) backups: Arc<crate::volumes::Backups>,
+    pub(crate) blobs: FileBlobs,
+    pub(crate) uploads: Arc<crate::registry::Uploads>,
+}
+
+impl Deref for Context {
+    type Target = server_base::Context;
+
+    fn deref(&self) -> &Self::Target {
+        &self.base
+    }
+}
+
+impl AsRef<server_base::Context> for Context {
+    fn as_ref(&self) -> &server_base::Context {
+        &self.base
+    }
+}
+
+/// For viewers, removes the end of a task's log from an error: the log requires the operator role.
+pub(crate) fn hide_task_output(caller: &Caller, error: &mut Option<String>) {
+    if let Some(error) = error.as_mut().filter(|_| caller.role() < Role::Operator) {
+        error.truncate(hosting_model::hosting::Task::without_output(error).len());
+    }
+}
+
+pub(crate) async fn find_host(context: &Context, name: &str) -> Result<Host, ApiError> {
+    let host = context.store.host(name).await?;
+    host.ok_or_else(|| ApiError::not_found(format!("there is no host {name}")))
+}

@@ -1,0 +1,221 @@
+//! Prevents a scoped caller from reaching another scope through a host, network, volume, image or domain. A project may
+//! keep what it already has, because an unscoped operator granted it.
+
+use host_proto::desired::{Domain, VolumeOrigin, host_capabilities};
+use host_proto::task::BUILT_IN_REGISTRY;
+use hosting_model::hosting::ingress::Claim;
+use hosting_model::hosting::{Host, ProjectSnapshot, Release};
+use hosting_model::service::ServiceSpec;
+use hosting_store::Store;
+use model::Scope;
+use model::scope::LabelSet;
+use scheduler::desired::engine_volume_name;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use store::StoreError;
+
+use crate::{Context, Runtime};
+
+const UNSCOPED_ONLY: &str = "only an operator without a scope can";
+
+/// Whether exec into a release's containers gives access to their host.
+pub(crate) fn has_host_access(release: &Release) -> bool {
+    release.spec.host_access || !host_capabilities(&release.spec.container.security.cap_add).is_empty()
+}
+
+/// Denies a scoped caller any way to run commands in a project that has host access.
+pub(crate) async fn require_confined(store: &Store, caller: &Caller, project: &str) -> Result<(), ApiError> {
+    if caller.scope().is_none() {
+        return Ok(());
+    }
+    require_project(caller, project)?;
+    if store.project(project).await?.is_some_and(|it| it.releases.values().any(has_host_access)) {
+        return Err(ApiError::forbidden(format!(
+            "{project} has host access; {UNSCOPED_ONLY} run commands in it"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns "not found" for a project outside the caller's scope.
+pub(crate) fn require_project(caller: &Caller, project: &str) -> Result<(), ApiError> {
+    let missing = || ApiError::not_found(format!("there is no project {project:.64} in your scope"));
+    caller.can_access_project(project).then_some(()).ok_or_else(missing)
+}
+
+/// Whether the caller may place containers on a host.
+pub(crate) fn may_place(caller: &Caller, host: &Host) -> bool {
+    caller.scope().is_none_or(|scope| scope.allows_placement(&host.labels))
+}
+
+/// Returns why the scope may not add a domain, if it may not. A name and all its paths belong to the scope that uses
+/// it, and a wildcard reserves the names that it covers.
+pub(crate) fn domain_refusal(scope: &Scope, claims: &[Claim<'_>], new: &Domain) -> Option<String> {
+    let is_own = |claim: &&Claim<'_>| scope.allows_project(&claim.project.project.name);
+    if claims.iter().filter(is_own).any(|it| it.domain.key() == new.key()) {
+        return None;
+    }
+    if new.name.starts_with('*') {
+        return Some(format!("{UNSCOPED_ONLY} add the wildcard domain {new}"));
+    }
+    let covers =
+        |name: &str| name == new.name || name.strip_prefix('*').is_some_and(|it| new.name.ends_with(it));
+    let is_taken = claims.iter().any(|it| !is_own(&it) && covers(&it.domain.name));
+    is_taken.then(|| format!("domain {} is used outside your scope", new.name))
+}
+
+/// Network and volume names, as they appear on a host.
+#[derive(Default)]
+struct ResourceNames {
+    networks: Vec<String>,
+    volumes: Vec<String>,
+}
+
+impl ResourceNames {
+    fn add(&mut self, world: &ProjectSnapshot) {
+        let project = &world.project;
+        let networks = project.networks.iter().chain(world.networks.iter().map(|it| &it.spec));
+        self.networks.extend(networks.map(|it| it.global_name(&project.name)));
+        self.volumes.extend(project.volumes.iter().filter_map(|it| Some(it.engine_name.clone()?.1)));
+        self.volumes.extend(world.volumes.iter().map(|it| engine_volume_name(world, it)));
+    }
+}
+
+/// Whether a name is `PROJECT_NAME` for a project of the scope, and cannot be another project's default network.
+fn is_named_within(scope: &Scope, name: &str) -> bool {
+    match name.strip_suffix("_default") {
+        Some(project) => scope.allows_project(project),
+        None => name.match_indices('_').any(|(at, _)| scope.allows_project(&name[..at])),
+    }
+}
+
+/// Returns the reasons why a scope may not deploy this project, and restricts its services to the scope's hosts.
+pub(crate) async fn confine(
+    context: &Context,
+    scope: &Scope,
+    project: &str,
+    compose: &mut compose::Project,
+) -> Result<Vec<String>, StoreError> {
+    let placement = scope.placement();
+    if placement.is_empty() {
+        return Ok(vec!["this token and its owner have no hosts in common; create a new token".to_owned()]);
+    }
+    let mut refusals = shared_refusals(&context.store, scope, project, compose).await?;
+    let snapshot = context.services.ingress.snapshot().await?;
+    let claims = snapshot.rows.domains.claims();
+    for service in &mut compose.services {
+        let spec = &mut service.spec;
+        let domains = spec.domains.iter().filter_map(|it| domain_refusal(scope, &claims, it));
+        let own = service_refusals(context, scope, spec).into_iter().chain(domains);
+        refusals.extend(own.map(|reason| format!("{}: {reason}", service.name)));
+        if !scope.allows_placement(&model::Labels::new()) {
+            spec.placement.scope = placement.iter().cloned().collect();
+        }
+    }
+    Ok(refusals)
+}
+
+async fn shared_refusals(
+    store: &Store,
+    scope: &Scope,
+    project: &str,
+    compose: &compose::Project,
+) -> Result<Vec<String>, StoreError> {
+    let (mut own, mut foreign) = (ResourceNames::default(), ResourceNames::default());
+    for other in store.projects().await? {
+        let names = match other.name == project {
+            true => &mut own,
+            false if scope.allows_project(&other.name) => continue,
+            false => &mut foreign,
+        };
+        store.project(other.id.as_str()).await?.iter().for_each(|world| names.add(world));
+    }
+    let shared = || compose.services.iter().map(|it| &it.spec.shared);
+    let networks = compose.networks.iter().chain(shared().flat_map(|it| &it.networks));
+    let networks = networks.map(|it| ("network", it.global_name(project), &own.networks, &foreign.networks));
+    let volumes = compose.volumes.iter().chain(shared().flat_map(|it| &it.volumes));
+    let volumes = volumes
+        .filter_map(|it| it.engine_name.clone())
+        .filter(|(origin, _)| *origin != VolumeOrigin::Anonymous);
+    let mut refusals = Vec::new();
+    for (kind, name, own, foreign) in
+        networks.chain(volumes.map(|(_, name)| ("volume", name, &own.volumes, &foreign.volumes)))
+    {
+        let reason = format!(
+            "the {kind} {name} may belong to another scope; name it {project}_NAME, or have an operator without a scope deploy it once"
+        );
+        if !own.contains(&name)
+            && (foreign.contains(&name) || !is_named_within(scope, &name))
+            && !refusals.contains(&reason)
+        {
+            refusals.push(reason);
+        }
+    }
+    Ok(refusals)
+}
+
+fn service_refusals(context: &Context, scope: &Scope, spec: &ServiceSpec) -> Vec<String> {
+    let mut refusals: Vec<_> =
+        spec.needed_host_access().iter().map(|it| format!("{UNSCOPED_ONLY} deploy {it}")).collect();
+    if spec.host_access && refusals.is_empty() {
+        refusals.push(format!("{UNSCOPED_ONLY} allow host access"));
+    }
+    let foreign =
+        spec.container.images().filter(|it| is_foreign_image(context, scope, it.registry(), it.repository()));
+    refusals.extend(foreign.map(|it| format!("the image {} is outside your scope", it.repository())));
+    refusals
+}
+
+/// Whether an image is in the built-in registry, under another scope's project.
+pub(crate) fn is_foreign_image(context: &Context, scope: &Scope, registry: &str, repository: &str) -> bool {
+    let url = &context.info.public_url;
+    let address =
+        url.split_once("://").map_or(url.as_str(), |(_, rest)| rest).split('/').next().unwrap_or_default();
+    let is_built_in =
+        [BUILT_IN_REGISTRY, address.trim_end_matches(":443")].contains(&registry.trim_end_matches(":443"));
+    is_built_in && !scope.allows_repository(repository)
+}
+
+/// Rejects label changes that move a host out of the scope, or into or out of another scope.
+pub(crate) async fn check_host_labels(
+    store: &Store,
+    scope: &Scope,
+    host: &Host,
+    labels: &model::Labels,
+) -> Result<(), ApiError> {
+    let scopes = store.scopes().await?;
+    let crosses =
+        |set: &LabelSet| !scope.allows_host(set.labels()) && set.matches(&host.labels) != set.matches(labels);
+    if !scope.allows_host(labels) || scopes.iter().flat_map(|it| &it.hosts).any(crosses) {
+        return Err(ApiError::forbidden(format!("{UNSCOPED_ONLY} move a host into or out of a scope")));
+    }
+    // Another project's selector would send its containers and secrets here.
+    for project in store.projects().await?.iter().filter(|it| !scope.allows_project(&it.name)) {
+        let releases = store.project(project.id.as_str()).await?.map(|it| it.releases).unwrap_or_default();
+        let relabelled = Host { labels: labels.clone(), ..host.clone() };
+        let admits = |release: &Release, host: &Host| scheduler::place::admits(&release.spec.placement, host);
+        if releases.values().any(|it| admits(it, &relabelled) && !admits(it, host)) {
+            return Err(ApiError::forbidden(format!(
+                "a service outside your scope selects these labels; {UNSCOPED_ONLY} set them"
+            )));
+        }
+    }
+    Ok(())
+}
+
+impl Runtime {
+    /// Whether every project on a host is in the scope.
+    pub async fn has_whole_host(&self, scope: &Scope, host: &Host) -> Result<bool, StoreError> {
+        let projects = self.services.store.projects_on(host.id.clone()).await?;
+        Ok(projects.iter().all(|it| scope.allows_project(&it.project.name)))
+    }
+
+    /// Whether a DNS name is used, and only by projects of the scope.
+    pub async fn has_domain(&self, scope: &Scope, name: &str) -> Result<bool, StoreError> {
+        let Ok(domain) = hosting_model::service::domain::parse(name) else { return Ok(false) };
+        let snapshot = self.services.ingress.snapshot().await?;
+        let mut claims = snapshot.rows.domains.claims();
+        claims.retain(|it| it.domain.name == domain.name);
+        Ok(!claims.is_empty() && claims.iter().all(|it| scope.allows_project(&it.project.project.name)))
+    }
+}

@@ -1,0 +1,311 @@
+//! Routes for domains, ingress settings and certificates. No response contains a private key.
+
+pub(crate) mod alerts;
+pub(crate) mod dns_provider;
+mod rules;
+mod settings;
+mod views;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use hosting_api::ingress::{
+    CertificateUpload, Domain, DomainCertificate, DomainCertificateList, DomainList, Ingress, IngressChange,
+    NewDomain,
+};
+use hosting_core::domains::{Changes, certificates, conflicts};
+use hosting_model::hosting::ingress::{Order, Settings};
+use hosting_model::hosting::{ProjectSnapshot, Service};
+use hosting_model::service::domain::MAX_DOMAINS;
+use hosting_model::service::{ServiceSpec, domain};
+use hosting_store::ingress::{IngressRows, IngressWrite};
+use model::Role;
+use scheduler::certificates::lacks_wildcard;
+use serde_json::json;
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, LargeBody, Parameters, PathPart};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::context::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(list, add))
+        .routes(routes!(remove))
+        .routes(routes!(retry))
+        .routes(routes!(show, change))
+        .routes(routes!(list_certificates, upload))
+        .routes(routes!(remove_certificate))
+        .merge(rules::router())
+        .merge(dns_provider::router())
+}
+
+fn invalid(reason: impl Into<String>) -> ApiError {
+    ApiError::unprocessable(None, reason)
+}
+
+fn unknown(name: &str) -> ApiError {
+    ApiError::not_found(format!("domain {name:?} not found; see `muster domains list`"))
+}
+
+/// Lists domains with the state of their certificates.
+#[utoipa::path(get, path = "/domains", operation_id = "list_domains", tag = "ingress",
+    responses((status = OK, description = "By name and path.", body = DomainList)))]
+async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<DomainList>, ApiError> {
+    let snapshot = context.services.ingress.snapshot().await?;
+    let mut items = views::domains(&snapshot, &context.services.ingress.outdated(&snapshot));
+    items.retain(|it| caller.can_access_project(&it.project));
+    Ok(Json(DomainList { items }))
+}
+
+/// Adds a domain to a service. Later deployments keep it. For operators.
+#[utoipa::path(post, path = "/domains", operation_id = "add_domain", tag = "ingress", request_body = NewDomain,
+    responses((status = CREATED, description = "The domain.", body = Domain)))]
+async fn add(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(body): Body<NewDomain>,
+) -> Result<(StatusCode, Json<Domain>), ApiError> {
+    caller.require(Role::Operator)?;
+    add_domain(&context, &caller, &body, |_, _, changes| Ok(changes)).await
+}
+
+/// Adds a domain. `extend_changes` can add writes to the same transaction.
+pub(super) async fn add_domain(
+    context: &Context,
+    caller: &Caller,
+    body: &NewDomain,
+    extend_changes: impl FnOnce(&IngressRows, &domain::Domain, Changes) -> Result<Changes, ApiError>,
+) -> Result<(StatusCode, Json<Domain>), ApiError> {
+    let owner = format!("{}/{}", body.project, body.service);
+    let missing = || ApiError::not_found(format!("service {owner:?} not found; see `muster services list`"));
+    let world = context
+        .store
+        .project(body.project.as_str())
+        .await?
+        .filter(|_| caller.can_access_project(&body.project))
+        .ok_or_else(missing)?;
+    let service = world.service(&body.service).ok_or_else(missing)?;
+    let new = domain_from_request(body, &world.desired(service).release.ok_or_else(missing)?.spec)
+        .map_err(invalid)?;
+    check_hosts(context, &world, service).await?;
+    let entry = caller
+        .entry("domain.add", format!("domain/{new}"))
+        .with(None, Some(json!({"service": owner, "domain": new})));
+    let decide = |rows: &IngressRows| {
+        let claims = rows.domains.claims();
+        if let Some(reason) =
+            caller.scope().and_then(|scope| crate::context::scope::domain_refusal(scope, &claims, &new))
+        {
+            return Err(ApiError::conflict(reason));
+        }
+        if let Some(other) = claims.iter().find(|it| it.domain.key() == new.key()) {
+            return Err(ApiError::conflict(format!("domain {new} is already used by {}", other.owner())));
+        }
+        if claims.iter().filter(|it| it.service.id == service.id).count() >= MAX_DOMAINS {
+            return Err(invalid(format!("a service can have at most {MAX_DOMAINS} domains")));
+        }
+        if let Some(reason) =
+            lacks_wildcard(&new, &rows.certificates, rows.settings.dns.as_ref(), clock::now())
+        {
+            return Err(invalid(reason));
+        }
+        extend_changes(rows, &new, (vec![IngressWrite::AddDomain(service.clone(), new.clone())], Some(entry)))
+    };
+    context.services.ingress.update(decide).await?;
+    let snapshot = context.services.ingress.snapshot().await?;
+    let added = views::domains(&snapshot, &context.services.ingress.outdated(&snapshot))
+        .into_iter()
+        .find(|it| it.id() == new.to_string());
+    Ok((StatusCode::CREATED, Json(added.ok_or_else(missing)?)))
+}
+
+async fn check_hosts(context: &Context, world: &ProjectSnapshot, service: &Service) -> Result<(), ApiError> {
+    let snapshot = context.services.ingress.snapshot().await?;
+    let mut refusals =
+        conflicts::host_conflicts(&context.store, &context.services.live, &snapshot.rows.settings, None)
+            .await?;
+    for host in context.store.hosts().await? {
+        if !host.facts.ingress && world.replicas_of(&service.id).any(|it| it.host_id == host.id) {
+            refusals.push(format!(
+                "the service runs on {}, whose agent is too old for domains; upgrade it",
+                host.name
+            ));
+        }
+    }
+    if refusals.is_empty() { Ok(()) } else { Err(ApiError::conflict(refusals.join("; "))) }
+}
+
+pub(super) fn parse(name: &str, path: Option<&str>) -> Result<domain::Domain, String> {
+    match path {
+        Some(path) => domain::parse(&format!("{name}/{}", path.trim_start_matches('/'))),
+        None => domain::parse(name),
+    }
+}
+
+fn domain_from_request(body: &NewDomain, spec: &ServiceSpec) -> Result<domain::Domain, String> {
+    let mut new = parse(&body.name, body.path.as_deref())?;
+    new.https = body.https.unwrap_or(new.https);
+    new.h2c = body.protocol.as_deref().map_or(Ok(false), domain::is_h2c)?;
+    new.strip_path = body.strip_path.unwrap_or(new.strip_path);
+    new.timeout_ms = body.timeout_ms.unwrap_or(new.timeout_ms);
+    new.max_body_bytes = body.max_body_bytes.unwrap_or(new.max_body_bytes);
+    domain::bind(new, body.port, spec)
+}
+
+/// Removes a domain that was added through the API. For operators.
+#[utoipa::path(delete, path = "/domains/{name}", operation_id = "remove_domain", tag = "ingress",
+    params(("name" = String, Path, description = "The DNS name."),
+        ("path" = Option<String>, Query, description = "The path prefix, if the domain has one.")),
+    responses((status = NO_CONTENT, description = "Removed. Its certificate is kept until it expires.")))]
+async fn remove(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    query: Parameters,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Operator)?;
+    let old = parse(&name, query.only(&["path"])?.get("path")).map_err(|_| unknown(&name))?;
+    let decide = |rows: &IngressRows| {
+        let claims = rows.domains.claims().into_iter().filter(|it| it.domain.key() == old.key());
+        let claim = claims.max_by_key(|it| it.manual).ok_or_else(|| unknown(&old.to_string()))?;
+        let owner = claim.owner();
+        if !claim.manual {
+            return Err(ApiError::conflict(format!(
+                "{old} is in the Compose file of {owner}; remove it there and deploy"
+            )));
+        }
+        let entry = caller
+            .entry("domain.remove", format!("domain/{old}"))
+            .with(Some(json!({"service": owner, "domain": claim.domain})), None);
+        Ok((vec![IngressWrite::RemoveDomain(old.clone())], Some(entry)))
+    };
+    context.services.ingress.update(decide).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Retries a failed certificate order now, if the CA's rate limits allow. For operators.
+#[utoipa::path(post, path = "/domains/{name}/retry", operation_id = "retry_domain", tag = "ingress",
+    params(("name" = String, Path, description = "The DNS name.")),
+    responses((status = NO_CONTENT, description = "An attempt is under way.")))]
+async fn retry(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Operator)?;
+    let (name, now) = (domain::parse(&name).map_err(|_| unknown(&name))?.name, clock::now());
+    let decide = |rows: &IngressRows| match rows.orders.iter().find(|it| it.name == name) {
+        _ if !rows.domains.claims().iter().any(|it| it.domain.name == name) => Err(unknown(&name)),
+        None => Err(ApiError::conflict(format!("{name} has no failed order; see `muster domains list`"))),
+        Some(order) if now < order.limited_until => {
+            let until = clock::rfc3339(order.limited_until);
+            Err(ApiError::conflict(format!(
+                "another attempt could exceed the CA's rate limits; retry after {until}"
+            )))
+        }
+        Some(order) => {
+            let due_at = if order.attempt.is_some() { order.due_at } else { now };
+            let order = Order { due_at, error: None, check_failures: 0, ..order.clone() };
+            Ok((
+                vec![IngressWrite::PutOrder(order)],
+                Some(caller.entry("domain.retry", format!("domain/{name}"))),
+            ))
+        }
+    };
+    context.services.ingress.update(decide).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Shows the ingress settings, hosts and request counts.
+#[utoipa::path(get, path = "/ingress", operation_id = "show_ingress", tag = "ingress",
+    responses((status = OK, description = "The ingress.", body = Ingress)))]
+async fn show(State(context): State<Context>, _: Caller) -> Result<Json<Ingress>, ApiError> {
+    let snapshot = context.services.ingress.snapshot().await?;
+    Ok(Json(views::ingress(&snapshot, &context.store.hosts().await?, &context.services.live)))
+}
+
+/// Changes ingress settings. A change of the ACME settings restarts all orders. For administrators.
+#[utoipa::path(patch, path = "/ingress", operation_id = "change_ingress", tag = "ingress", request_body = IngressChange,
+    responses((status = OK, description = "The ingress.", body = Ingress)))]
+async fn change(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(body): Body<IngressChange>,
+) -> Result<Json<Ingress>, ApiError> {
+    caller.require(Role::Admin)?;
+    let decide = |rows: &IngressRows| {
+        let new = settings::apply_change(rows.settings.clone(), body, context.services.networks)?;
+        let entry = caller
+            .entry("ingress.change", "ingress/settings")
+            .with(Some(json!(rows.settings)), Some(json!(new)));
+        let account =
+            |it: &Settings| [&it.acme_directory, &it.acme_email, &it.acme_ca_pem].map(String::clone);
+        let restarted = if account(&new) == account(&rows.settings) { &[] } else { rows.orders.as_slice() };
+        let writes = restarted.iter().map(|it| IngressWrite::RemoveOrder(it.name.clone()));
+        Ok::<_, ApiError>((writes.chain([IngressWrite::Settings(new)]).collect(), Some(entry)))
+    };
+    context.services.ingress.update(decide).await?;
+    show(State(context), caller).await
+}
+
+/// Lists issued and uploaded certificates.
+#[utoipa::path(get, path = "/ingress/certificates", operation_id = "list_domain_certificates", tag = "ingress",
+    responses((status = OK, description = "Oldest first.", body = DomainCertificateList)))]
+async fn list_certificates(
+    State(context): State<Context>,
+    _: Caller,
+) -> Result<Json<DomainCertificateList>, ApiError> {
+    let snapshot = context.services.ingress.snapshot().await?;
+    Ok(Json(DomainCertificateList {
+        items: snapshot.rows.certificates.iter().map(views::certificate).collect(),
+    }))
+}
+
+/// Uploads a certificate, which is served for every domain that it covers. For administrators.
+#[utoipa::path(post, path = "/ingress/certificates", operation_id = "upload_domain_certificate", tag = "ingress",
+    request_body = CertificateUpload, responses((status = CREATED, description = "The certificate.", body = DomainCertificate)))]
+async fn upload(
+    State(context): State<Context>,
+    caller: Caller,
+    LargeBody(body): LargeBody<CertificateUpload>,
+) -> Result<(StatusCode, Json<DomainCertificate>), ApiError> {
+    caller.require(Role::Admin)?;
+    let (new, key) =
+        certificates::seal(&context.sealer, certificates::new_id(), &body.chain_pem, &body.key_pem)
+            .map_err(invalid)?;
+    let (view, entry) =
+        (views::certificate(&new), caller.entry("ingress-certificate.upload", new.sealed_as()));
+    context
+        .services
+        .ingress
+        .update::<ApiError>(|rows| Ok(certificates::replace(rows, new, key, &entry)))
+        .await?;
+    Ok((StatusCode::CREATED, Json(view)))
+}
+
+/// Deletes a certificate and its key. Its domains get new ones by ACME. For administrators.
+#[utoipa::path(delete, path = "/ingress/certificates/{id}", operation_id = "remove_domain_certificate", tag = "ingress",
+    params(("id" = String, Path, description = "The certificate.")),
+    responses((status = NO_CONTENT, description = "Deleted, but not revoked.")))]
+async fn remove_certificate(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    let decide = |rows: &IngressRows| {
+        let Some(old) = rows.certificates.iter().find(|it| it.id.as_str() == id) else {
+            return Err(ApiError::not_found(format!("certificate {id:?} not found")));
+        };
+        let entry = caller
+            .entry("ingress-certificate.remove", old.sealed_as())
+            .with(Some(json!({"names": old.names})), None);
+        Ok((vec![IngressWrite::RemoveCertificate(old.id.clone())], Some(entry)))
+    };
+    context.services.ingress.update(decide).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,309 @@
+//! /api/agent/v1: the endpoint where hosts join and connect. It accepts only join tokens and host tokens, not sessions
+//! or API tokens.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use host_proto::Trim;
+use host_proto::id::HostId;
+use host_proto::join::{
+    JoinError, JoinRequest, JoinResponse, MAX_JOIN, MeshAddress, RegistryAddress, TrustAnchor,
+};
+use host_proto::secret::Secret;
+use hosting_core::services::allocate::{random, unsigned};
+use hosting_store::{JoinAttempt, JoinOutcome};
+use model::TokenHash;
+use serde_json::json;
+use server_base::clock;
+use server_base::http::client_address::Client;
+use server_base::http::problem::ApiError;
+use server_base::http::request::PathPart;
+use store::{Actor, ActorKind, AuditEntry};
+use tokio::time::Instant;
+use tokio_util::io::ReaderStream;
+
+use crate::context::Context;
+use crate::hosts::link::{self, HostPeer};
+
+/// Maximum length of a host name.
+const MAX_NAME: usize = 63;
+
+/// Joins a machine as a host (JOIN-2 to JOIN-4).
+pub(super) async fn join(
+    State(context): State<Context>,
+    client: Client,
+    request: Request<Body>,
+) -> Result<Response, ApiError> {
+    let address = client.address.ip();
+    // Token guessing is throttled per address, like logins (JOIN-9).
+    let attempt = match context.throttle.take(address, "join", clock::now()) {
+        Ok(attempt) => attempt,
+        Err(wait) => {
+            return Ok(join_error(JoinError::RateLimited, "too many join attempts", None, Some(wait)));
+        }
+    };
+    let bytes = axum::body::to_bytes(request.into_body(), MAX_JOIN).await;
+    let bytes = bytes.map_err(|_| ApiError::too_large(MAX_JOIN))?;
+    let mut request: JoinRequest = serde_json::from_slice(&bytes).map_err(|error| {
+        ApiError::malformed(format!("invalid join request: {error}", error = error_position(&error)))
+    })?;
+    request.facts.trim();
+    if let Err(text) = validate_join_request(&request) {
+        return Err(ApiError::unprocessable(None, text));
+    }
+    let token = server_base::random::bytes::<32>().map_err(|error| ApiError::internal(&error))?;
+    let host_token = link::host_token(&token);
+    let joined = context
+        .store
+        .join(join_attempt(&context, &request, &host_token)?, entry(address.to_string()))
+        .await?;
+    match joined {
+        JoinOutcome::Host { host, is_retry: again } => {
+            context.throttle.succeeded(attempt, clock::now());
+            tracing::info!(host = %host.id, %address, again, "the machine at {address} joined as host {}",
+                host.name);
+            if !again {
+                // The replaced machine's token is no longer valid, so it must not receive any more messages.
+                context.services.live.replace_machine(&host.id);
+                context.services.topology.invalidate();
+            }
+            hosting_core::live::notify_now_and_when_offline(
+                &context.hub,
+                &host.id,
+                Instant::now() + context.services.live.timers.offline_after,
+            );
+            let response = JoinResponse {
+                host_id: host.id.clone(),
+                name: host.name.clone(),
+                host_token: Secret::new(host_token),
+                mesh: MeshAddress {
+                    ip: host.mesh_ip.into(),
+                    subnet: context.services.mesh.to_string(),
+                    listen_port: host_proto::mesh::PORT,
+                    mtu_max: 1420,
+                },
+                registry: registry(&context),
+                connect_url: connect_url(&context.info.public_url),
+                trust_anchors: anchors(&context),
+            };
+            Ok((StatusCode::CREATED, axum::Json(response)).into_response())
+        }
+        JoinOutcome::Invalid => {
+            let text = "the join token is unknown, revoked, or already used by another machine";
+            Ok(join_error(JoinError::JoinTokenInvalid, text, None, None))
+        }
+        JoinOutcome::Expired => {
+            let text = "the join token has expired";
+            Ok(join_error(JoinError::JoinTokenExpired, text, None, None))
+        }
+        JoinOutcome::Duplicate(id) => {
+            let text = "the token or this machine already belongs to another host; a token joins one \
+                 machine, and a machine can be only one host";
+            tracing::warn!(%address, existing = %id, "the machine at {address} tried to join as an \
+                 existing host");
+            Ok(join_error(JoinError::DuplicateHost, text, Some(&id), None))
+        }
+        JoinOutcome::Full => {
+            let text = format!("no free address in {}", context.services.mesh);
+            Ok(join_error(JoinError::SubnetExhausted, &text, None, None))
+        }
+    }
+}
+
+fn registry(context: &Context) -> RegistryAddress {
+    let address = Some(crate::registry::address(context).to_owned());
+    RegistryAddress { address, ca_pem: context.info.ca_pem.clone() }
+}
+
+fn join_attempt(context: &Context, request: &JoinRequest, host_token: &str) -> Result<JoinAttempt, ApiError> {
+    let now = clock::now();
+    let requested = request.requested_name.as_deref().unwrap_or(&request.facts.hostname);
+    Ok(JoinAttempt {
+        token: TokenHash::of(request.join_token.expose()),
+        machine_id: request.machine_id.clone(),
+        instance_id: request.instance_id.clone(),
+        wg_public_key: request.wg_public_key.clone(),
+        facts: request.facts.clone(),
+        agent_version: String::new(),
+        requested_name: host_name(requested),
+        new_id: HostId::generate(unsigned(now), random()?),
+        host_token: TokenHash::of(host_token),
+        mesh: context.services.mesh,
+        now,
+    })
+}
+
+/// Accepts a host's WebSocket connection (CONNECT-1).
+pub(super) async fn connect(
+    State(context): State<Context>,
+    client: Client,
+    mut request: Request<Body>,
+) -> Result<Response, ApiError> {
+    let address = client.address.ip();
+    let token = bearer(request.headers()).ok_or_else(unauthorized)?;
+    let hash = TokenHash::of(token);
+    let link = context.store.host_of_token(hash, clock::now()).await?;
+    let Some(link) = link else {
+        tracing::warn!(%address, "a host at {address} presented an unknown, revoked or expired token");
+        return crate::mesh::clones::refuse_expired(&context.services, request.headers(), address)
+            .ok_or_else(unauthorized);
+    };
+    let Some((response, accepted)) = link::accept(&mut request) else {
+        return Err(ApiError::parameter("upgrade", "this endpoint requires a WebSocket upgrade"));
+    };
+    let (services, stopping) = (context.services.clone(), context.stopping.clone());
+    tokio::spawn(async move {
+        let Some(socket) = accepted.open().await else { return };
+        link::serve(services, HostPeer { link, token: hash, address }, socket, stopping).await;
+    });
+    Ok(response)
+}
+
+/// Serves the install script.
+pub(super) async fn script(State(context): State<Context>) -> Result<Response, ApiError> {
+    let text = tokio::task::spawn_blocking(move || {
+        context.agents.script(&context.info.public_url, context.info.ca_pem.as_deref())
+    })
+    .await
+    .map_err(|error| ApiError::internal(&error))?;
+    let kind =
+        [(header::CONTENT_TYPE, "text/x-shellscript; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
+    Ok((kind, text).into_response())
+}
+
+/// Serves the agent binary for an architecture.
+pub(super) async fn binary(
+    State(context): State<Context>,
+    PathPart(arch): PathPart,
+) -> Result<Response, ApiError> {
+    let agents = context.agents.clone();
+    let found = tokio::task::spawn_blocking(move || agents.all().get(&arch).cloned()).await;
+    let found = found.map_err(|error| ApiError::internal(&error))?;
+    let found = found.ok_or_else(|| ApiError::not_found("no agent binary for this architecture"))?;
+    let file = tokio::fs::File::open(&found.path).await.map_err(|error| ApiError::internal(&error))?;
+    let mut response = Response::new(Body::from_stream(ReaderStream::with_capacity(file, 256 << 10)));
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    headers.insert(header::CONTENT_LENGTH, HeaderValue::from(found.size));
+    if let Ok(tag) = HeaderValue::try_from(format!("\"{}\"", found.sha256)) {
+        headers.insert(header::ETAG, tag);
+    }
+    Ok(response)
+}
+
+fn unauthorized() -> ApiError {
+    ApiError::not_a_host()
+}
+
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = value.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// Converts `https://muster.example` to `wss://muster.example/api/agent/v1/connect`.
+fn connect_url(public: &str) -> String {
+    let rest = public.strip_prefix("https://").map(|rest| ("wss", rest));
+    let (scheme, rest) =
+        rest.or_else(|| public.strip_prefix("http://").map(|rest| ("ws", rest))).unwrap_or(("wss", public));
+    format!("{scheme}://{rest}{}", host_proto::join::CONNECT_PATH)
+}
+
+fn anchors(context: &Context) -> Vec<TrustAnchor> {
+    match (&context.info.ca_pem, &context.info.ca_fingerprint) {
+        (Some(pem), Some(_)) => vec![TrustAnchor::Ca { pem: pem.clone() }],
+        _ => vec![TrustAnchor::System],
+    }
+}
+
+/// Builds a problem response for a failed join, including the error code that agents act on.
+fn join_error(error: JoinError, text: &str, existing: Option<&HostId>, wait: Option<Duration>) -> Response {
+    let status = StatusCode::from_u16(error.status()).unwrap_or(StatusCode::UNAUTHORIZED);
+    let body = json!({
+        "type": "urn:muster:problem:join",
+        "title": status.canonical_reason().unwrap_or("Refused"),
+        "status": error.status(),
+        "detail": text,
+        "code": error,
+        "existing_host_id": existing.map(HostId::as_str),
+    });
+    let mut response = (status, axum::Json(body)).into_response();
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static(api_base::problem::CONTENT_TYPE));
+    if let Some(wait) = wait {
+        response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(wait.as_secs().max(1)));
+    }
+    response
+}
+
+fn entry(address: String) -> AuditEntry {
+    let actor = Actor { kind: ActorKind::System, name: "join token".to_owned() };
+    AuditEntry {
+        at: clock::now(),
+        actor,
+        address,
+        action: "host.join",
+        object: "host".to_owned(),
+        before: None,
+        after: None,
+        event: None,
+    }
+}
+
+/// Checks that identifiers that are stored and displayed are short and printable.
+fn validate_join_request(request: &JoinRequest) -> Result<(), String> {
+    let texts = [
+        ("machine_id", &request.machine_id),
+        ("instance_id", &request.instance_id),
+        ("wg_public_key", &request.wg_public_key),
+    ];
+    for (name, text) in texts {
+        let is_valid = (8..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic());
+        if !is_valid {
+            return Err(format!("{name} must be 8 to 128 printable characters"));
+        }
+    }
+    Ok(())
+}
+
+/// Converts a requested name to a valid DNS name. Returns `host` if no valid characters remain.
+pub(super) fn host_name(requested: &str) -> String {
+    let sanitized: String = requested
+        .chars()
+        .map(|c| c.to_ascii_lowercase())
+        .filter(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '.'))
+        .take(MAX_NAME)
+        .collect();
+    let name = sanitized.trim_matches(['-', '.']);
+    if name.is_empty() { "host".to_owned() } else { name.to_owned() }
+}
+
+/// Returns the position of a JSON error without its content, which may include a token.
+fn error_position(error: &serde_json::Error) -> String {
+    format!("line {}, column {}", error.line(), error.column())
+}
+
+/// Serves a blob to a host that needs it (R25).
+pub(super) async fn blob(
+    State(context): State<Context>,
+    PathPart(sha256): PathPart,
+    headers: HeaderMap,
+) -> Result<Vec<u8>, ApiError> {
+    let token = bearer(&headers).ok_or_else(ApiError::not_a_host)?;
+    let link = context
+        .store
+        .host_of_token(TokenHash::of(token), clock::now())
+        .await?
+        .ok_or_else(ApiError::not_a_host)?;
+    let sealed = context.store.content_for_host(sha256.clone(), link.host.id).await?;
+    let sealed = sealed.ok_or_else(|| ApiError::not_found("no replica on this host needs that blob"))?;
+    let content = context
+        .sealer
+        .open(&server_base::blobs::seal_name(&sha256), &sealed)
+        .map_err(|error| ApiError::internal(&error))?;
+    Ok(content.to_vec())
+}

@@ -1,0 +1,504 @@
+//! /api/v1/hosts and /api/v1/join-tokens.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use host_proto::id::HostId;
+use host_proto::message::{DockerFacts, OrphanedVolume};
+use hosting_api::hosts::{
+    ChangeHost, CreatedJoinToken, Host as HostJson, HostList, HostLog, HostLogLine, JoinToken as TokenJson,
+    JoinTokenList, NewJoinToken,
+};
+use hosting_core::live::{LiveHostStatus, disks};
+use hosting_model::hosting::{Host, HostMode, JoinToken, JoinTokenId, Phase, ProjectSnapshot, Replica};
+use hosting_model::states::{HostLogLevel, HostLogSource, HostState};
+use hosting_store::{HostChange, HostRemoved, RemovalGuard};
+use model::{LabelChange, Role, TokenHash, UnixMillis};
+use scheduler::Presence;
+use server_base::clock;
+use server_base::clock::rfc3339;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, Parameters, PathPart};
+use server_base::http::version::{IfMatch, Tagged};
+
+use crate::context::{Context, find_host};
+use crate::services::service_json::HostPresence;
+
+/// Default lifetime of a join token (JOIN-9).
+const DEFAULT_TOKEN_TTL: Duration = Duration::from_secs(60 * 60);
+const MAX_TOKEN_TTL_SECS: u64 = 7 * SECS_PER_DAY;
+const SECS_PER_DAY: u64 = 24 * 60 * 60;
+/// Maximum number of a host's failed or pending items that are listed individually.
+const MAX_LISTED_ITEMS: usize = 100;
+/// Clock skew above which a problem is reported (R9).
+const MAX_SKEW_MS: i64 = 5_000;
+
+/// Lists hosts.
+#[utoipa::path(get, path = "/hosts", operation_id = "list_hosts", tag = "hosts",
+    responses((status = OK, description = "All hosts, sorted by name.", body = HostList)))]
+pub(super) async fn list(State(context): State<Context>, caller: Caller) -> Result<Json<HostList>, ApiError> {
+    let mut items = Vec::new();
+    for host in context.store.hosts().await?.into_iter().filter(|it| caller.can_access_host(&it.labels)) {
+        items.push(host_json(&context, &caller, host).await?);
+    }
+    Ok(Json(HostList { items }))
+}
+
+/// Shows a host.
+#[utoipa::path(get, path = "/hosts/{host}", operation_id = "show_host", tag = "hosts",
+    params(("host" = String, Path, description = "The host's name or id.")),
+    responses((status = OK, description = "The host.", body = HostJson)))]
+pub(super) async fn show(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<Response, ApiError> {
+    let host = find_host(&context, &name).await?;
+    let version = host.version;
+    Ok(Tagged(version, Json(host_json(&context, &caller, host).await?)).into_response())
+}
+
+/// Updates a host. Requires the operator role, or admin to change allowed paths.
+#[utoipa::path(patch, path = "/hosts/{host}", operation_id = "change_host", tag = "hosts", request_body = ChangeHost,
+    params(("host" = String, Path, description = "The host's name or id.")),
+    responses((status = OK, description = "The updated host.", body = HostJson)))]
+pub(super) async fn change(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    IfMatch(expected): IfMatch,
+    Body(body): Body<ChangeHost>,
+) -> Result<Response, ApiError> {
+    caller.require(if body.allowed_paths.is_some() { Role::Admin } else { Role::Operator })?;
+    let host = find_host(&context, &name).await?;
+    let change = validate_change(body)?;
+    // Placements and the audit log refer to a host by name, and resuming removals affects every project's containers.
+    if change.name.as_ref().is_some_and(|name| *name != host.name) || change.adopting.is_some() {
+        caller.require_unscoped("renaming a host or allowing removals on it")?;
+    }
+    if let Some((scope, labels)) = caller.scope().zip(change.labels.as_ref()) {
+        crate::context::scope::check_host_labels(&context.store, scope, &host, labels).await?;
+    }
+    let entry = caller.entry("host.change", format!("host/{}", host.name));
+    let host = context.store.change_host(host.id, change, expected, entry).await?;
+    context.services.live.state_changed(&host.id);
+    context.services.retry_unplaced();
+    context.services.enqueue_projects_on(&host.id).await?;
+    context.hub.hosts_changed([host.id.to_string()]);
+    Ok(Tagged(host.version, Json(host_json(&context, &caller, host).await?)).into_response())
+}
+
+fn validate_change(body: ChangeHost) -> Result<HostChange, ApiError> {
+    let ChangeHost { name, labels, mode, allowed_paths, adopting } = body;
+    let field = |name: &str, text: String| ApiError::unprocessable(Some(name.to_owned()), text);
+    if name.as_ref().is_some_and(|name| *name != crate::hosts::routes::endpoint::host_name(name)) {
+        let text =
+            "a host name must be at most 63 lowercase letters and digits, with - and . allowed in between";
+        return Err(field("name", text.to_owned()));
+    }
+    if let Some(labels) = &labels {
+        LabelChange::replacing(labels.clone()).map_err(|error| field("labels", error.to_string()))?;
+    }
+    let mode = match mode {
+        Some(mode_name) => {
+            Some(HostMode::of(&mode_name).filter(|mode| !mode.is_draining()).ok_or_else(|| {
+                field("mode", format!("invalid mode {mode_name:?}; use normal or cordoned"))
+            })?)
+        }
+        None => None,
+    };
+    if let Some(path) = allowed_paths.iter().flatten().find(|path| !is_valid_path(path)) {
+        let text = format!("{path:?} must be an absolute path without .. or control characters");
+        return Err(field("allowed_paths", text));
+    }
+    Ok(HostChange { name, labels, mode, allowed_paths, adopting })
+}
+
+fn is_valid_path(path: &str) -> bool {
+    path.starts_with('/')
+        && path.len() <= 4096
+        && !path.split('/').any(|part| part == "..")
+        && !path.chars().any(char::is_control)
+}
+
+/// Removes a host that has no workloads, leaving its containers untouched. Requires the operator role, or
+/// admin with `force=true`, which recreates its volumes empty elsewhere.
+#[utoipa::path(delete, path = "/hosts/{host}", operation_id = "remove_host", tag = "hosts",
+    params(("host" = String, Path, description = "The host's name or id."),
+        ("force" = Option<bool>, Query, description = "Remove the host even if it has services or \
+             volumes. They are treated as lost, and services are rescheduled.")),
+    responses((status = NO_CONTENT, description = "The host is removed and its token revoked.")))]
+pub(super) async fn remove(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    parameters: Parameters,
+) -> Result<StatusCode, ApiError> {
+    let force = parameters.only(&["force"])?.parse("force", "true or false", |text| text.parse().ok())?;
+    let force: bool = force.unwrap_or(false);
+    caller.require(if force { Role::Admin } else { Role::Operator })?;
+    let host = find_host(&context, &name).await?;
+    let live = &context.services.live;
+    let is_offline = live.presence(&host.id) == Presence::Offline;
+    let unless = match (force, is_offline) {
+        (true, _) => RemovalGuard::Force,
+        (false, true) => RemovalGuard::DesiredResource,
+        (false, false) => RemovalGuard::AnyResource,
+    };
+    let entry = caller.entry("host.remove", format!("host/{}", host.name));
+    match context.store.remove_host(host.id.clone(), unless, entry).await? {
+        HostRemoved::Removed(host, projects) => {
+            context.services.topology.invalidate();
+            live.forget(&host.id, &format!("removed by {}", caller.name()));
+            context.hub.hosts_changed([host.id.to_string()]);
+            context.services.ingress.hosts_changed();
+            projects.into_iter().for_each(|project| context.services.enqueue_reconcile(project));
+            Ok(StatusCode::NO_CONTENT)
+        }
+        HostRemoved::InUse(users) => {
+            let (name, users) = (&host.name, users.join(", "));
+            Err(ApiError::conflict(format!(
+                "{name} still has {users}; remove them first, or, if the host is permanently down, treat \
+                 them as lost: muster hosts rm {name} --force"
+            )))
+        }
+    }
+}
+
+/// Shows a host's recent errors and deployment steps, even if it is offline.
+#[utoipa::path(get, path = "/hosts/{host}/log", operation_id = "show_host_log", tag = "hosts",
+    params(("host" = String, Path, description = "The host's name or id."),
+        ("limit" = Option<u32>, Query, description = "Maximum number of lines, 1 to 500.")),
+    responses((status = OK, description = "The most recent lines.", body = HostLog)))]
+pub(super) async fn log(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(name): PathPart,
+    parameters: Parameters,
+) -> Result<Json<HostLog>, ApiError> {
+    let limit = parameters.only(&["limit"])?.limit()?;
+    let host = find_host(&context, &name).await?;
+    let lines = context.store.host_log(host.id, limit).await?;
+    let items = lines.into_iter().map(|line| HostLogLine {
+        at: clock::rfc3339_micros(line.ts_us),
+        level: HostLogLevel::from(line.level).into(),
+        source: HostLogSource::from(line.source).into(),
+        text: line.text,
+    });
+    Ok(Json(HostLog { items: items.collect() }))
+}
+
+/// Lists join tokens.
+#[utoipa::path(get, path = "/join-tokens", operation_id = "list_join_tokens", tag = "hosts",
+    responses((status = OK, description = "Up to 500 results, newest first.", body = JoinTokenList)))]
+pub(super) async fn tokens(
+    State(context): State<Context>,
+    _: Caller,
+) -> Result<Json<JoinTokenList>, ApiError> {
+    let now = clock::now();
+    let mut items = Vec::new();
+    for token in context.store.join_tokens(500).await? {
+        items.push(token_json(&context, token, now).await?);
+    }
+    Ok(Json(JoinTokenList { items }))
+}
+
+/// Creates a join token and its join command. Requires the operator role.
+#[utoipa::path(post, path = "/join-tokens", operation_id = "create_join_token", tag = "hosts",
+    request_body = NewJoinToken,
+    responses((status = CREATED, description = "The token and join command, shown only once.",
+        body = CreatedJoinToken)))]
+pub(super) async fn create_token(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(new): Body<NewJoinToken>,
+) -> Result<(StatusCode, Json<CreatedJoinToken>), ApiError> {
+    caller.require(Role::Operator)?;
+    let NewJoinToken { host_name, expires_in_seconds, for_host } = new;
+    let field = |name: &str, text: String| ApiError::unprocessable(Some(name.to_owned()), text);
+    if expires_in_seconds.is_some_and(|seconds| !(1..=MAX_TOKEN_TTL_SECS).contains(&seconds)) {
+        let text = format!(
+            "a join token's lifetime must be between 1 second and {} days",
+            MAX_TOKEN_TTL_SECS / SECS_PER_DAY
+        );
+        return Err(field("expires_in_seconds", text));
+    }
+    let name = host_name.unwrap_or_default();
+    if !name.is_empty() && name != crate::hosts::routes::endpoint::host_name(&name) {
+        let text =
+            "a host name must be at most 63 lowercase letters and digits, with - and . allowed in between";
+        return Err(field("host_name", text.to_owned()));
+    }
+    if !name.is_empty() && context.store.host(name.clone()).await?.is_some() {
+        let text = format!("host {name} already exists; choose another name, or replace that host");
+        return Err(ApiError::conflict(text));
+    }
+    let for_host = match for_host {
+        Some(name) => Some(find_host(&context, &name).await?.id),
+        None => None,
+    };
+    let random = server_base::random::bytes::<32>().map_err(|error| ApiError::internal(&error))?;
+    let text = format!("mst_join_{}", hex::encode(random));
+    let created_at = clock::now();
+    let ttl = expires_in_seconds.map_or(DEFAULT_TOKEN_TTL, Duration::from_secs);
+    let new = hosting_store::NewJoinToken {
+        sha256: TokenHash::of(&text),
+        host_name: name,
+        for_host,
+        created_by: caller.name(),
+        created_at,
+        expires_at: created_at.after(ttl),
+    };
+    let token = context.store.create_join_token(new, caller.entry("join-token.create", "join-token")).await?;
+    let (agents, about) = (context.agents.clone(), context.info.clone());
+    let for_command = text.clone();
+    let command = tokio::task::spawn_blocking(move || {
+        agents.command(&about.public_url, about.ca_pem.as_deref(), &for_command)
+    });
+    let command = command.await.map_err(|error| ApiError::internal(&error))?;
+    let item = token_json(&context, token, created_at).await?;
+    Ok((StatusCode::CREATED, Json(CreatedJoinToken { item, token: text, command })))
+}
+
+/// Revokes a join token. A host that already joined is unaffected. Requires the operator role.
+#[utoipa::path(delete, path = "/join-tokens/{id}", operation_id = "revoke_join_token", tag = "hosts",
+    params(("id" = String, Path, description = "The token's id.")),
+    responses((status = NO_CONTENT, description = "Revoked.")))]
+pub(super) async fn revoke_token(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Operator)?;
+    let number: i64 =
+        id.parse().map_err(|_| ApiError::parameter("id", "the join token ID must be a number"))?;
+    let entry = caller.entry("join-token.revoke", format!("join-token/{number}"));
+    let revoked = context.store.revoke_join_token(JoinTokenId(number), clock::now(), entry).await?;
+    match revoked {
+        Some(_) => Ok(StatusCode::NO_CONTENT),
+        None => Err(ApiError::not_found(format!("there is no join token {number}"))),
+    }
+}
+
+async fn token_json(context: &Context, token: JoinToken, now: UnixMillis) -> Result<TokenJson, ApiError> {
+    let state = token.state(now).as_str().to_owned();
+    let name = async |id: &host_proto::id::HostId| -> Result<String, ApiError> {
+        let host = context.store.host(id.as_str()).await?;
+        Ok(host.map_or_else(|| id.to_string(), |host| host.name))
+    };
+    let for_host = match &token.for_host {
+        Some(id) => Some(name(id).await?),
+        None => None,
+    };
+    let used_by = match &token.used {
+        Some((_, id)) => Some(name(id).await?),
+        None => None,
+    };
+    Ok(TokenJson {
+        id: token.id.0.to_string(),
+        state,
+        host_name: token.host_name,
+        for_host,
+        created_by: token.created_by,
+        created_at: rfc3339(token.created_at),
+        expires_at: rfc3339(token.expires_at),
+        used_at: token.used.as_ref().map(|(at, _)| rfc3339(*at)),
+        used_by,
+    })
+}
+
+async fn host_json(context: &Context, caller: &Caller, host: Host) -> Result<HostJson, ApiError> {
+    let mut status = context.services.live.status(&host.id);
+    let mut replicas = Vec::new();
+    let leftover = context.services.left_volumes(std::iter::once(&host.id)).await?.remove(&host.id);
+    let leftover = leftover.unwrap_or_default();
+    let mut volumes: Vec<String> =
+        unknown_volumes_problem(&leftover).into_iter().filter(|_| caller.scope().is_none()).collect();
+    for rows in context.store.projects_on(host.id.clone()).await? {
+        if !caller.can_access_project(&rows.project.name) {
+            // These messages name containers, volumes and networks.
+            if !(status.items.is_empty() && status.alerts.is_empty()) {
+                status.alerts = vec!["it has problems that only a role without a scope can see".to_owned()];
+                status.items = Default::default();
+            }
+            continue;
+        }
+        volumes.extend(shadowed_volume_problems(&rows, &host.id, &leftover));
+        replicas.extend(
+            rows.replicas.iter().filter(|it| it.host_id == host.id && !rows.is_completed(it)).cloned(),
+        );
+    }
+    let desired = replicas.iter().filter(|it| it.is_active()).count();
+    // Readiness is unknown while the host or its engine is unreachable.
+    let is_known = HostPresence::new(&context.services.live, &host.id, host.name.clone()).is_known();
+    let is_serving = |it: &&Replica| is_known && it.phase == Phase::Serving && it.is_ready();
+    let ready = replicas.iter().filter(is_serving).count();
+    let disks = disks::latest(&host.facts, status.metrics.as_ref());
+    let disk = disks::image_disk(&disks, engine(&host, &status).or(host.facts.docker.as_ref()));
+    let engine = engine(&host, &status).map(|it| it.version.clone());
+    let since = status.connected_at.or(host.last_seen).map(rfc3339);
+    Ok(HostJson {
+        state: state(&host, &status).into(),
+        since,
+        mode: host.mode.as_str().to_owned(),
+        adopting: host.adopting,
+        mesh_ip: host.mesh_ip.to_string(),
+        address: status.address.map(|ip| ip.to_string()),
+        os: host.facts.os_release.clone(),
+        kernel: host.facts.kernel.clone(),
+        arch: host.facts.arch.clone(),
+        cpus: host.facts.cpu_count,
+        memory_bytes: host.facts.memory_bytes,
+        memory_available_bytes: status
+            .metrics
+            .as_ref()
+            .map(|it| it.host.mem_available_bytes.min(host.facts.memory_bytes)),
+        cpu_used: status.cpu_used,
+        disk_total_bytes: disk.map_or(0, |it| it.total_bytes),
+        disk_free_bytes: disk.map_or(0, |it| it.free_bytes),
+        engine,
+        replicas: saturating_u32(desired),
+        ready: saturating_u32(ready),
+        generation: status.generation,
+        in_sync: status.in_sync,
+        problems: problems(&host, &status, &replicas, context.services.live.timers.offline_after)
+            .into_iter()
+            .chain(volumes)
+            .collect(),
+        clock_skew_ms: status.skew_ms,
+        joined_at: rfc3339(host.joined_at),
+        last_seen: status.last_seen.or(host.last_seen).map(rfc3339),
+        version: host.version,
+        id: host.id.to_string(),
+        name: host.name,
+        labels: host.labels,
+        allowed_paths: host.allowed_paths,
+        agent_version: host.agent_version,
+        machine_id: host.machine_id,
+    })
+}
+
+/// Describes leftover volumes that this server does not know.
+fn unknown_volumes_problem(leftover: &[OrphanedVolume]) -> Option<String> {
+    let unowned: Vec<&str> =
+        leftover.iter().filter(|it| it.host_id.is_none()).map(|it| it.name.as_str()).collect();
+    let (first, rest) = unowned.split_first()?;
+    let named = match rest.len() {
+        0 => format!("the volume {first}"),
+        1 => format!("the volumes {first} and {}", rest[0]),
+        more => format!("the volume {first} and {more} more"),
+    };
+    Some(format!(
+        "it has {named}, unknown to this server; redeploy a project to adopt its volumes, or remove \
+         unused ones with docker volume rm"
+    ))
+}
+
+/// Describes project volumes that have a same-named leftover volume, created when this machine was a different host.
+fn shadowed_volume_problems(
+    rows: &ProjectSnapshot,
+    host: &HostId,
+    leftover: &[OrphanedVolume],
+) -> Vec<String> {
+    let project = &rows.project.name;
+    let local = rows.volumes.iter().filter(|it| it.host_id == *host && !it.pending_deletion);
+    let shadowed = local.filter_map(|it| {
+        let other = scheduler::leftover::from_other_host(project, &it.spec.name, leftover)?;
+        Some(format!(
+            "volume {} of {project} was created empty; the data may be in {}, created when this machine \
+             was a different host",
+            it.spec.name, other.name
+        ))
+    });
+    shadowed.collect()
+}
+
+/// Returns the state shown for a host.
+fn state(host: &Host, status: &LiveHostStatus) -> HostState {
+    match (status.connected_at.is_some() || status.online, host.last_seen) {
+        (true, _) => HostState::Online,
+        (false, None) => HostState::Joining,
+        (false, Some(_)) => HostState::Offline,
+    }
+}
+
+/// Returns the host's current engine, or the last known one if it is disconnected.
+fn engine<'a>(host: &'a Host, status: &'a LiveHostStatus) -> Option<&'a DockerFacts> {
+    match status.connected_at {
+        Some(_) => status.engine.as_ref(),
+        None => host.facts.docker.as_ref(),
+    }
+}
+
+/// Lists a host's problems, most severe first.
+fn problems(
+    host: &Host,
+    status: &LiveHostStatus,
+    replicas: &[Replica],
+    offline_after: Duration,
+) -> Vec<String> {
+    let mut problems = status.alerts.clone();
+    match (status.connected_at, host.last_seen) {
+        (Some(_), _) => {}
+        // Hosts usually reconnect quickly, so the host still counts as online.
+        (None, Some(_)) if status.online => {
+            problems.push("disconnected less than a minute ago; its containers keep running".to_owned());
+        }
+        (None, Some(_)) => {
+            problems.push("not connected; its containers keep running unchanged".to_owned());
+        }
+        (None, None) if clock::now().since(host.joined_at) < offline_after => {}
+        (None, None) => {
+            problems.push(
+                "joined but never connected; check that its agent is running, and the agent log".to_owned(),
+            );
+        }
+    }
+    let has_connected = status.connected_at.is_some() || host.last_seen.is_some();
+    if has_connected && engine(host, status).is_none() {
+        problems.push("the container engine is not responding; start it, or install Docker".to_owned());
+    }
+    if host.adopting {
+        // The count is known only while the host is connected.
+        let unknown = match (status.connected_at, status.unknown) {
+            (None, _) => String::new(),
+            (Some(_), 1) => " (1 unknown container)".to_owned(),
+            (Some(_), count) => format!(" ({count} unknown containers)"),
+        };
+        problems.push(format!(
+            "removals are suspended because the server's data is older than the host's state{unknown}; \
+             allow them with muster hosts set {} --adopting=false",
+            host.name
+        ));
+    }
+    if status.degraded {
+        problems.push("connected, but reconciliation is stalled; check the agent log".to_owned());
+    }
+    for item in status.items.iter().take(MAX_LISTED_ITEMS) {
+        let reason = item.error.as_deref().unwrap_or("waiting");
+        problems.push(format!("{}: {reason}", item.name));
+    }
+    if status.items.len() > MAX_LISTED_ITEMS {
+        problems.push(format!("{} more similar problems", status.items.len() - MAX_LISTED_ITEMS));
+    }
+    if let Some(skew) = status.skew_ms.filter(|skew| skew.abs() > MAX_SKEW_MS) {
+        let (seconds, direction) = (skew.abs() / 1000, if skew > 0 { "ahead" } else { "behind" });
+        problems.push(format!("its clock is {seconds} s {direction}"));
+    }
+    problems.extend(disks::problems(&disks::latest(&host.facts, status.metrics.as_ref())));
+    let failing = replicas.iter().filter(|it| it.phase == Phase::Serving && !it.is_ready()).count();
+    match failing {
+        0 => {}
+        1 => problems.push("1 replica is failing".to_owned()),
+        _ => problems.push(format!("{failing} replicas are failing")),
+    }
+    problems
+}
+
+fn saturating_u32(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}

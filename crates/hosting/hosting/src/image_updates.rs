@@ -1,0 +1,212 @@
+//! Detects when an image tag points to a new digest, and raises an alert or deploys it. A digest is deployed
+//! automatically at most once, so a rollback holds until the tag changes again.
+
+pub(crate) mod routes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use host_proto::id::ProjectId;
+use host_proto::image_check::{FEATURE, ImageCheck};
+use host_proto::{Frame, ToAgent, ToServer};
+use hosting_core::live::LinkCommand;
+use hosting_core::services::Services;
+use hosting_core::services::deploy::{DeployError, DeploymentPlan};
+use hosting_model::hosting::{ProjectSnapshot, Release, Service};
+use hosting_model::service::ANY_HOST;
+use hosting_model::service::image_update::{Action, Check, State, Tracked};
+use model::alert::{Condition, Owner, Rule};
+use scheduler::Presence;
+use server_base::{clock, error_chain, lock};
+use store::{AuditEntry, StoreError};
+use tokio::sync::mpsc;
+
+use crate::Context;
+
+const TICK_INTERVAL: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
+const RULES: &[Rule] = &[Rule::ImageOutdated, Rule::ImageCheckFailed];
+const ACTION: &str = "project.update-images";
+
+/// Projects without image updates enabled, with the version checked, so that they are not loaded again.
+type Skipped = Mutex<BTreeMap<ProjectId, u64>>;
+
+pub(crate) fn start(context: &Context) {
+    let (services, skipped) = (context.services.clone(), Arc::<Skipped>::default());
+    let shared = (services.clone(), skipped.clone());
+    server_base::alerts::watch(context, RULES, move || conditions(shared.clone()));
+    context.supervise("image updates", &(services, skipped), |(services, skipped)| async move {
+        loop {
+            tokio::time::sleep(TICK_INTERVAL).await;
+            for world in subscribed(&services, &skipped).await.unwrap_or_default() {
+                if let Err(error) = update_images(&services, &world.project.id).await {
+                    tracing::warn!(
+                        "cannot update the images of {}: {error}",
+                        world.project.name,
+                        error = error_chain(&error)
+                    );
+                }
+            }
+        }
+    });
+}
+
+/// Returns the projects that have image updates enabled.
+async fn subscribed(services: &Services, skipped: &Skipped) -> Result<Vec<ProjectSnapshot>, StoreError> {
+    let (mut items, mut others) = (Vec::new(), BTreeMap::new());
+    for project in services.store.projects().await? {
+        let is_known = lock(skipped).get(&project.id) == Some(&project.version);
+        let world = if is_known { None } else { services.store.project(project.id.as_str()).await? };
+        match world.filter(wants_updates) {
+            Some(world) => items.push(world),
+            None => drop(others.insert(project.id, project.version)),
+        }
+    }
+    *lock(skipped) = others;
+    Ok(items)
+}
+
+/// The services that are not stopped, with their current releases.
+fn tracked<'a>(world: &'a ProjectSnapshot, checks: &'a [Check]) -> Vec<(&'a Service, Tracked<'a>)> {
+    let current =
+        |it: &'a Service| Some((it, Tracked::new(world.releases.get(it.current.as_ref()?)?, checks)));
+    world.services.iter().filter_map(current).filter(|(_, it)| it.release.spec.scale.count() > 0).collect()
+}
+
+fn wants_updates(world: &ProjectSnapshot) -> bool {
+    world.releases.values().any(|it| it.spec.image_updates.action != Action::Off)
+}
+
+fn message(plan: &DeploymentPlan) -> String {
+    let lines: BTreeSet<_> = plan.planned.iter().filter_map(|it| it.changes.first().cloned()).collect();
+    Vec::from_iter(lines).join("; ")
+}
+
+async fn conditions(
+    (services, skipped): (Arc<Services>, Arc<Skipped>),
+) -> Result<Vec<Condition>, StoreError> {
+    let mut items = Vec::new();
+    for world in subscribed(&services, &skipped).await? {
+        let project = &world.project;
+        let checks = services.store.image_checks(project.id.clone()).await?;
+        let is_changing = world.deployment.is_some()
+            || matches!(automatic_update(&services, &world, &checks).await, Ok(Some(_)));
+        for (service, tracked) in tracked(&world, &checks) {
+            let (name, spec) = (&project.name, &tracked.release.spec);
+            let subject = format!("{name}/{}", service.name);
+            let condition = |rule, description| {
+                let image = spec.container.image.short();
+                let summary = format!(
+                    "The tag {image} of service {subject} {description}; see muster images check {name}"
+                );
+                Condition::new(rule, &subject, Owner::Project(name.clone()), summary)
+            };
+            match if is_changing { State::Unchecked } else { tracked.state() } {
+                _ if spec.image_updates.action == Action::Off => {}
+                State::Current => {}
+                State::Available => items.push(condition(Rule::ImageOutdated, "has moved")),
+                State::Unchecked => {
+                    items.extend(RULES.iter().map(|rule| Condition::unknown(*rule, &subject)))
+                }
+                State::Failed | State::Untracked => {
+                    items.push(condition(Rule::ImageCheckFailed, "cannot be checked"));
+                    items.push(Condition::unknown(Rule::ImageOutdated, &subject));
+                }
+            }
+        }
+    }
+    Ok(items)
+}
+
+/// Runs the checks and the deployment that are due. Reloads the project, because the previous project may have
+/// taken a long time.
+async fn update_images(services: &Services, project: &ProjectId) -> Result<(), DeployError> {
+    let Some(world) = services.store.project(project.as_str()).await? else {
+        return Ok(());
+    };
+    let is_reconnecting = world.hosts().into_iter().any(|it| services.live.presence(it) == Presence::Awaited);
+    if world.deployment.is_none() && !is_reconnecting {
+        let checks = check_images(services, &world, |it| it.is_due(clock::now())).await?;
+        if let Some(plan) = automatic_update(services, &world, &checks).await? {
+            let entry =
+                AuditEntry::of_system(clock::now(), ACTION, format!("project/{}", world.project.name));
+            services.start_planned(&plan, "image update", &message(&plan), &entry).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Plans the deployment that may start without approval, if any.
+async fn automatic_update(
+    services: &Services,
+    world: &ProjectSnapshot,
+    checks: &[Check],
+) -> Result<Option<DeploymentPlan>, DeployError> {
+    let mut due = Vec::new();
+    for (service, tracked) in tracked(world, checks) {
+        let was_tried = |it: &Release| it.spec.image_pins.get(ANY_HOST) == tracked.available();
+        if tracked.release.spec.image_updates.action == Action::Deploy
+            && tracked.available().is_some()
+            && !services.store.releases(service.id.clone(), 1000).await?.iter().any(was_tried)
+        {
+            due.push((service, tracked));
+        }
+    }
+    if due.is_empty() {
+        return Ok(None);
+    }
+    let plan = services.plan_image_update(world, &due).await?;
+    Ok(Some(plan).filter(|it| it.refusals.is_empty() && it.destructive.is_empty()))
+}
+
+/// Looks up the tags that are due, each once, and returns all checks of the project.
+async fn check_images(
+    services: &Services,
+    world: &ProjectSnapshot,
+    is_due: impl Fn(&Tracked<'_>) -> bool,
+) -> Result<Vec<Check>, StoreError> {
+    let (id, at) = (&world.project.id, clock::now());
+    let checks = services.store.image_checks(id.clone()).await?;
+    let (mut images, mut lookups) = (BTreeSet::new(), Vec::new());
+    for (service, tracked) in tracked(world, &checks) {
+        let image = tracked.release.spec.container.image.to_string();
+        if tracked.running().is_some() && is_due(&tracked) && images.insert(image.clone()) {
+            lookups.push(async move {
+                Check { result: look_up(services, world, service, &image).await, image, at }
+            });
+        }
+    }
+    for check in futures_util::future::join_all(lookups).await {
+        services.store.put_image_check(id.clone(), check).await?;
+        services.hub.projects_changed([world.project.name.clone()]);
+    }
+    services.store.image_checks(id.clone()).await
+}
+
+/// Resolves a tag through one of the service's hosts, which has the credential for its image.
+async fn look_up(
+    services: &Services,
+    world: &ProjectSnapshot,
+    service: &Service,
+    image: &str,
+) -> Result<String, String> {
+    let replica = world
+        .replicas_of(&service.id)
+        .find(|it| it.is_active() && services.live.supports(&it.host_id, FEATURE));
+    let replica = replica.ok_or("its hosts are offline, or their agents need an upgrade")?;
+    let request = Frame::notification(ToAgent::ImageCheck(ImageCheck { image: image.to_owned() }));
+    let (sender, mut responses) = mpsc::channel(256);
+    services.live.send_command(&replica.host_id, LinkCommand::Request(Box::new(request), Some(sender)));
+    let response = async {
+        loop {
+            match responses.recv().await? {
+                ToServer::ImageChecked(it) if it.image == image => {
+                    return Some(it.digest.ok_or(it.error));
+                }
+                _ => {}
+            }
+        }
+    };
+    tokio::time::timeout(LOOKUP_TIMEOUT, response).await.ok().flatten().ok_or("its host did not answer")?
+}

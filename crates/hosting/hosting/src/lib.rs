@@ -1,0 +1,140 @@
+//! The routes of hosting, and the features that build on `hosting-core`. Each module is one feature, with its routes and
+//! background task. `hosts` speaks the protocol with host agents.
+
+mod alerts;
+mod availability;
+mod builds;
+mod context;
+mod domains;
+mod hosts;
+mod image_updates;
+mod jobs;
+mod mesh;
+pub mod metrics;
+mod registry;
+mod services;
+mod streams;
+mod tasks;
+mod telemetry;
+mod upgrades;
+mod volumes;
+
+use std::path::Path;
+use std::sync::Arc;
+
+pub use context::Context;
+use hosting_core::domains::Ingress;
+use hosting_core::live::LiveHosts;
+pub use hosting_core::services::{DEFAULT_MESH_RANGE, DEFAULT_NETWORK_RANGE, Ranges};
+use hosting_core::services::{Services, controller};
+use hosting_store::Store;
+use hosts::install::AgentBinaries;
+pub use hosts::routes::host_endpoint;
+pub use registry::registry_endpoint;
+pub use scheduler::failover::Timers;
+use server_base::blobs::files::FileBlobs;
+use server_base::events::Hub;
+use server_base::secrets::Sealer;
+use store::StoreError;
+use utoipa_axum::router::OpenApiRouter;
+pub use volumes::{DIRECTORY as VOLUME_BACKUPS, backup_endpoint};
+
+/// The hosting routes of `/api/v1`.
+pub fn api() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .merge(domains::router())
+        .merge(availability::routes::router())
+        .merge(hosts::routes::router())
+        .merge(services::router())
+        .merge(mesh::routes::router())
+        .merge(volumes::router())
+        .merge(upgrades::router())
+        .merge(streams::router())
+        .merge(registry::router())
+        .merge(jobs::router())
+        .merge(telemetry::router())
+        .merge(image_updates::routes::router())
+        .merge(tasks::router())
+        .merge(builds::router())
+}
+
+/// The hosting state in one server process. Clones share it.
+#[derive(Debug, Clone)]
+pub struct Runtime {
+    services: Arc<Services>,
+    agents: Arc<AgentBinaries>,
+    backups: Arc<volumes::Backups>,
+    blobs: FileBlobs,
+    uploads: Arc<registry::Uploads>,
+}
+
+impl Runtime {
+    /// Loads the projects from the store. Nothing is scheduled before [`Self::start`].
+    pub async fn load(
+        store: Store,
+        sealer: Sealer,
+        hub: Arc<Hub>,
+        data_dir: &Path,
+        blobs: FileBlobs,
+        (ranges, timers): (Ranges, Timers),
+    ) -> Result<Self, StoreError> {
+        let live = Arc::new(LiveHosts::load(&store, timers).await?);
+        let services = Services::load(store, sealer, hub, live, ranges).await?;
+        Ok(Self {
+            services,
+            backups: Arc::new(volumes::Backups::open(&blobs)),
+            blobs,
+            uploads: Arc::default(),
+            agents: Arc::new(AgentBinaries::new(data_dir, ranges.networks)),
+        })
+    }
+
+    /// The state for the routes of [`api()`] and [`host_endpoint`].
+    pub fn context(&self, base: server_base::Context) -> Context {
+        Context {
+            base,
+            store: self.services.store.clone(),
+            blobs: self.blobs.clone(),
+            uploads: self.uploads.clone(),
+            backups: self.backups.clone(),
+            services: self.services.clone(),
+            agents: self.agents.clone(),
+        }
+    }
+
+    /// Starts the background tasks.
+    pub fn start(&self, base: &server_base::Context) {
+        let ingress = &self.services.ingress;
+        base.supervise("ingress", ingress, Ingress::run);
+        base.supervise("certificate renewal", ingress, Ingress::poll_renewal_windows);
+        base.supervise("DNS challenges", ingress, Ingress::solve_dns_challenges);
+        base.supervise("failover", &self.services, availability::task::watch);
+        base.supervise("usage chart", &self.services, availability::task::sample_usage);
+        alerts::start(&self.context(base.clone()));
+        image_updates::start(&self.context(base.clone()));
+        base.supervise("builds and jobs", &self.services, hosting_core::services::tasks::run);
+        base.supervise("registry cleanup", &self.context(base.clone()), registry::run);
+        base.supervise("host upgrades", &self.context(base.clone()), upgrades::run);
+        base.supervise("volume backups", &self.context(base.clone()), volumes::run);
+        let (services, stopping) = (self.services.clone(), base.stopping.clone());
+        // It stops by itself, between two steps.
+        tokio::spawn(
+            base.supervisor.run("deployments", move || controller::run(services.clone(), stopping.clone())),
+        );
+    }
+
+    /// Waits until every host has disconnected.
+    pub async fn disconnected(&self) {
+        self.services.live.wait_until_disconnected().await;
+    }
+
+    /// Stores the latest points of the usage charts.
+    pub async fn save_charts(&self) {
+        self.services.live.chart.save(&self.services.store).await;
+    }
+
+    /// Counts hosts, services and deployments by state.
+    pub async fn metrics(&self) -> Result<metrics::HostingMetrics, StoreError> {
+        metrics::HostingMetrics::collect(&self.services).await
+    }
+}

@@ -1,0 +1,49 @@
+//! Routes for projects, deployments, services, their files and their logs.
+
+mod adoption;
+mod canary;
+mod project_files;
+mod project_source;
+mod projects;
+mod registry_grants;
+pub(crate) mod service_json;
+mod service_logs;
+pub(crate) mod services;
+
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+pub(crate) use self::projects::{deployment_response, find, project_name};
+use crate::context::Context;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(projects::list))
+        .routes(routes!(projects::show, projects::remove))
+        .routes(routes!(projects::plan))
+        .routes(routes!(projects::deploy))
+        .routes(routes!(adoption::show))
+        .routes(routes!(adoption::compose_projects))
+        .routes(routes!(projects::deployments))
+        .routes(routes!(projects::show_deployment))
+        .routes(routes!(projects::abort))
+        .routes(routes!(canary::list))
+        .routes(routes!(canary::approve))
+        .routes(routes!(services::list))
+        .routes(routes!(services::show, services::remove))
+        .routes(routes!(services::releases))
+        .routes(routes!(services::roll_back))
+        .routes(routes!(services::scale))
+        .routes(routes!(services::restart))
+        .routes(routes!(services::stop))
+        .routes(routes!(services::start))
+        .routes(routes!(project_source::show))
+        .routes(routes!(project_source::variables, project_source::change_variables))
+        .routes(routes!(service_logs::show))
+        .routes(routes!(project_files::list))
+        .routes(routes!(project_files::set, project_files::remove))
+        .routes(routes!(project_files::registries, project_files::set_registry))
+        .routes(routes!(project_files::remove_registry))
+        .routes(routes!(registry_grants::list))
+        .routes(routes!(registry_grants::change))
+}

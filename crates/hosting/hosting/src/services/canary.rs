@@ -1,0 +1,105 @@
+//! The canary stages of a deployment, and their approval.
+
+use axum::Json;
+use axum::extract::State;
+use host_proto::canary::Sample;
+use hosting_api::services::Deployment;
+use hosting_api::services::canary::{CanaryStage, CanaryStageList, ReleaseTraffic};
+use hosting_model::service::canary::StageState;
+use hosting_store::ProjectWrite;
+use model::Role;
+use scheduler::canary::Canary;
+use serde_json::json;
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::PathPart;
+use store::Expected;
+
+use super::projects::{find, find_deployment, load_deployment_json};
+use crate::context::Context;
+
+/// Lists the canary stages of a deployment, with the errors and latency of both releases.
+#[utoipa::path(get, path = "/deployments/{id}/canary", operation_id = "list_canary_stages", tag = "services",
+    params(("id" = String, Path, description = "The deployment's number.")),
+    responses((status = OK, description = "The stages; none without a canary.", body = CanaryStageList)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    _: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<CanaryStageList>, ApiError> {
+    let deployment = find_deployment(&context, &id).await?;
+    let world = find(&context, deployment.project_id.as_str()).await?;
+    let current = world.deployment.as_ref().filter(|it| it.id == deployment.id);
+    let ingress = &context.services.ingress;
+    let (snapshot, mut list) = (ingress.snapshot().await?, CanaryStageList::default());
+    for item in &current.unwrap_or(&deployment).items {
+        let running = current.and_then(|_| Canary::of(&world, &item.service_id));
+        for (index, stage) in item.canary.iter().enumerate() {
+            let live = running
+                .filter(|it| it.index == index)
+                .map(|it| ingress.canary_traffic(&snapshot, &it.id()).0);
+            let counted = live.as_ref().unwrap_or(&stage.traffic);
+            let state = if running.is_some() || stage.state.is_finished() {
+                stage.state
+            } else {
+                StageState::Cancelled
+            };
+            let out = CanaryStage {
+                service: item.service_name.clone(),
+                percent: stage.percent,
+                state: state.into(),
+                started_at: stage.started_at.map(clock::rfc3339),
+                approved_by: stage.approved_by.clone(),
+                old: traffic(&counted.baseline),
+                new: traffic(&counted.canary),
+            };
+
+            list.items.push(out);
+        }
+    }
+    Ok(Json(list))
+}
+
+fn traffic(sample: &Sample) -> ReleaseTraffic {
+    let mut out =
+        ReleaseTraffic { requests: sample.requests(), errors: sample.errors, ..ReleaseTraffic::default() };
+    out.p95_ms = (out.requests > 0).then(|| sample.p95_us().div_ceil(1000));
+    out
+}
+
+/// Ends the canary stages that await approval or have too little traffic. Requires the operator role.
+#[utoipa::path(post, path = "/deployments/{id}/approve", operation_id = "approve_deployment", tag = "services",
+    params(("id" = String, Path, description = "The deployment's number.")),
+    responses((status = OK, description = "The deployment continues.", body = Deployment)))]
+pub(super) async fn approve(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<Deployment>, ApiError> {
+    caller.require(Role::Operator)?;
+    let deployment = find_deployment(&context, &id).await?;
+    let world = find(&context, deployment.project_id.as_str()).await?;
+    let (mut writes, mut approved) = (Vec::new(), Vec::new());
+    for item in world.deployment.iter().filter(|it| it.id == deployment.id).flat_map(|it| &it.items) {
+        if let Some(canary) =
+            Canary::of(&world, &item.service_id).filter(|it| it.stage().state.accepts_approval())
+        {
+            let mut stages = item.canary.clone();
+            stages[canary.index].approved_by = Some(caller.name());
+            writes.push(ProjectWrite::Canary(deployment.id, item.service_id.clone(), stages));
+            approved.push(format!("{} at {}%", item.service_name, canary.stage().percent));
+        }
+    }
+    if writes.is_empty() {
+        return Err(ApiError::conflict(format!(
+            "deployment {id} has no canary stage that waits for approval"
+        )));
+    }
+    let after = json!({ "project": world.project.name, "stages": approved });
+    let entry = caller.entry("deployment.approve", format!("deployment/{id}")).with(None, Some(after));
+    let expected = Expected::OneOf(vec![world.project.version]);
+    context.store.write_steps(world.project.id.clone(), expected, writes, vec![entry], clock::now()).await?;
+    context.services.enqueue_reconcile(world.project.id);
+    Ok(Json(load_deployment_json(&context, &deployment).await?))
+}

@@ -1,0 +1,92 @@
+//! The stored source of a project, and its variables.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use host_proto::id::ProjectId;
+use hosting_api::services::source::{ChangeVariables, ProjectSource, ProjectVariable, ProjectVariableList};
+use hosting_core::services::allocate::{random, unsigned};
+use model::Role;
+use serde_json::json;
+use server_base::clock::{self, rfc3339};
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{LargeBody, Parameters, PathPart};
+
+use super::projects::{find, project_name};
+use crate::context::Context;
+
+/// Returns the files and variables that a project was deployed from, without secrets. Audited. Requires the operator
+/// role.
+#[utoipa::path(get, path = "/projects/{project}/source", operation_id = "show_project_source", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("deployment" = Option<String>, Query,
+            description = "A deployment's number. Default: the latest one that was not rolled back.")),
+    responses((status = OK, description = "The source.", body = ProjectSource)))]
+pub(super) async fn show(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(project): PathPart,
+    parameters: Parameters,
+) -> Result<Json<ProjectSource>, ApiError> {
+    caller.require(Role::Operator)?;
+    let project = project_name(&project)?;
+    let parameters = parameters.only(&["deployment"])?;
+    let source = context.services.export(&project, parameters.get("deployment")).await?;
+    let entry = caller.entry("project.export", format!("project/{project}"));
+    context.store.record_action(entry.with(None, Some(json!({ "deployment": source.deployment })))).await?;
+    Ok(Json(source))
+}
+
+/// Lists the variables of a project. Their values require the operator role.
+#[utoipa::path(get, path = "/projects/{project}/variables", operation_id = "list_project_variables", tag = "services",
+    params(("project" = String, Path, description = "The project's name.")),
+    responses((status = OK, description = "The variables, sorted by name.", body = ProjectVariableList)))]
+pub(super) async fn variables(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(project): PathPart,
+) -> Result<Json<ProjectVariableList>, ApiError> {
+    let project = find(&context, &project).await?.project.name;
+    let can_read_values = caller.require(Role::Operator).is_ok();
+    let mut list = ProjectVariableList::default();
+    for stored in context.store.project_variables(project).await? {
+        let item = ProjectVariable {
+            name: stored.name,
+            value: can_read_values.then_some(stored.value),
+            updated_by: stored.updated_by,
+            updated_at: rfc3339(stored.updated_at),
+        };
+
+        list.items.push(item);
+    }
+    Ok(Json(list))
+}
+
+/// Sets and removes project variables; running services get them on the next deployment. Requires the operator role.
+#[utoipa::path(patch, path = "/projects/{project}/variables", operation_id = "change_project_variables",
+    tag = "services", request_body = ChangeVariables,
+    params(("project" = String, Path, description = "The project's name; it need not be deployed yet.")),
+    responses((status = NO_CONTENT, description = "Saved.")))]
+pub(super) async fn change_variables(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(project): PathPart,
+    LargeBody(body): LargeBody<ChangeVariables>,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Operator)?;
+    let project = project_name(&project)?;
+    context.services.variables_after(&project, &body.variables).await?;
+    let now = clock::now();
+    let id = match body.variables.values().any(Option::is_some) {
+        true => {
+            let id = ProjectId::generate(unsigned(now), random()?);
+            context.store.reserve_project(id, project.clone(), now).await?
+        }
+        false => find(&context, &project).await?.project.id,
+    };
+    let entry = caller.entry("project.set-variables", format!("project/{project}"));
+    context.store.change_project_variables(id, body.variables, entry).await?;
+    context.hub.projects_changed([project]);
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,371 @@
+//! /api/v1/projects and /api/v1/deployments: deployed projects and deployment progress.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use hosting_api::services::{
+    Deploy, DeployedService, Deployment as DeploymentJson, DeploymentList, Plan, Project as ProjectJson,
+    ProjectList, Volume,
+};
+use hosting_core::services::deploy::DeployError;
+use hosting_model::hosting::{
+    Deployment, DeploymentId, DeploymentState, ItemOutcome, ProjectSnapshot, Replica,
+};
+use hosting_model::states::DeployedState;
+use model::Role;
+use server_base::clock::rfc3339;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{HugeBody, Parameters, PathPart};
+
+use super::service_json;
+use crate::context::Context;
+
+/// Lists projects with their services.
+#[utoipa::path(get, path = "/projects", operation_id = "list_projects", tag = "services",
+    responses((status = OK, description = "All projects, sorted by name.", body = ProjectList)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+) -> Result<Json<ProjectList>, ApiError> {
+    let hosts = service_json::hosts(&context).await?;
+    let mut items = Vec::new();
+    for project in
+        context.store.projects().await?.into_iter().filter(|it| caller.can_access_project(&it.name))
+    {
+        if let Some(world) = context.store.project(project.id.as_str()).await? {
+            items.push(project_json(&context, &caller, world, &hosts).await?);
+        }
+    }
+    Ok(Json(ProjectList { items }))
+}
+
+/// Shows a project.
+#[utoipa::path(get, path = "/projects/{project}", operation_id = "show_project", tag = "services",
+    params(("project" = String, Path, description = "The project's name.")),
+    responses((status = OK, description = "The project.", body = ProjectJson)))]
+pub(super) async fn show(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<ProjectJson>, ApiError> {
+    let hosts = service_json::hosts(&context).await?;
+    let world = find(&context, &name).await?;
+    Ok(Json(project_json(&context, &caller, world, &hosts).await?))
+}
+
+/// Plans a deployment without changing anything. Requires the operator role, because a plan reveals whether a variable
+/// or a secret has a given value.
+#[utoipa::path(post, path = "/projects/{project}/plan", operation_id = "plan_deployment", tag = "services",
+    request_body = Deploy, params(("project" = String, Path, description = "The project's name.")),
+    responses((status = OK, description = "The deployment plan.", body = Plan)))]
+pub(super) async fn plan(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    HugeBody(body): HugeBody<Deploy>,
+) -> Result<Json<Plan>, ApiError> {
+    caller.require(Role::Operator)?;
+    let name = project_name(&name)?;
+    let planned = async {
+        let (validated, builds) = context.read_deployment(&caller, &name, &body).await?;
+        let mut plan = context.services.plan(&name, &validated).await?.to_api();
+        let pending = builds.iter().filter(|it| it.image().is_none());
+        let at = plan.destructive.len();
+        plan.text.splice(at..at, pending.map(|it| it.plan_line()));
+        Ok(plan)
+    };
+    match planned.await {
+        Ok(plan) => Ok(Json(plan)),
+        // A refusal during planning is returned as a plan that cannot start.
+        Err(DeployError::Refused(refusals)) => Ok(Json(Plan {
+            project: name,
+            services: Vec::new(),
+            warnings: Vec::new(),
+            refusals,
+            text: Vec::new(),
+            destructive: Vec::new(),
+        })),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Deploys a project. Requires the operator role.
+#[utoipa::path(post, path = "/projects/{project}/deployments", operation_id = "deploy", tag = "services",
+    request_body = Deploy, params(("project" = String, Path, description = "The project's name.")),
+    responses((status = CREATED, description = "The deployment has started.", body = DeploymentJson),
+        (status = NO_CONTENT, description = "Already up to date.")))]
+pub(super) async fn deploy(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    HugeBody(body): HugeBody<Deploy>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let name = project_name(&name)?;
+    let (validated, builds) = context.read_deployment(&caller, &name, &body).await?;
+    if let Some(build) = builds.iter().find(|it| it.image().is_none()) {
+        let text =
+            format!("the image of {} is not built; deploy it with the CLI: muster deploy", build.service);
+        return Err(ApiError::conflict(text));
+    }
+    let action = if body.adopt.is_some() { "project.adopt" } else { "project.deploy" };
+    let entry = caller.entry(action, format!("project/{name}"));
+    let (_, deployment) = context.services.deploy(&name, &validated, &caller.name(), &entry).await?;
+    deployment_response(&context, deployment).await
+}
+
+/// Removes a project and stops its services. Requires the operator role. `volumes=true` also deletes its
+/// volumes and requires admin.
+#[utoipa::path(delete, path = "/projects/{project}", operation_id = "remove_project", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("volumes" = Option<bool>, Query, description = "Also delete the project's volumes and their data.")),
+    responses((status = CREATED, description = "The deployment that stops the project's services.",
+            body = DeploymentJson),
+        (status = NO_CONTENT, description = "Deleted.")))]
+pub(super) async fn remove(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let volumes =
+        parameters.only(&["volumes"])?.parse("volumes", "true or false", |text| text.parse().ok())?;
+    let volumes: bool = volumes.unwrap_or(false);
+    caller.require(if volumes { Role::Admin } else { Role::Operator })?;
+    let world = find(&context, &name).await?;
+    let entry = caller.entry("project.remove", format!("project/{name}"));
+    if volumes {
+        context.services.mark_volumes_for_deletion(&world, &entry).await?;
+    }
+    if let Some(removal) = world.deployment.as_ref().filter(|it| removes_all_services(it, &world)) {
+        return deployment_response(&context, Some(removal.clone())).await;
+    }
+    let deployment = context.services.begin_removal(&name, &caller.name(), &entry).await?;
+    // An adoption is kept until its containers are restored and, if it has directories, until the data is deleted.
+    let adopted =
+        world.adoption.as_ref().is_some_and(|it| it.pending.is_some() || !(volumes || it.paths.is_empty()));
+    if deployment.is_none() && world.containers().next().is_none() && world.volumes.is_empty() && !adopted {
+        context.store.remove_project(world.project.id, entry).await?;
+        context.services.topology.invalidate();
+        context.hub.projects_changed([name]);
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    deployment_response(&context, deployment).await
+}
+
+/// Whether a deployment already removes every service.
+fn removes_all_services(deployment: &Deployment, world: &ProjectSnapshot) -> bool {
+    deployment.state == DeploymentState::Running
+        && world.services.iter().all(|service| world.desired(service).release.is_none())
+}
+
+/// Lists deployments.
+#[utoipa::path(get, path = "/deployments", operation_id = "list_deployments", tag = "services",
+    params(("project" = Option<String>, Query, description = "Filter by project."),
+        ("before" = Option<String>, Query, description = "Only deployments before this number."),
+        ("limit" = Option<u32>, Query, description = "Maximum number of results, 1 to 500.")),
+    responses((status = OK, description = "The results, newest first.", body = DeploymentList)))]
+pub(super) async fn deployments(
+    State(context): State<Context>,
+    caller: Caller,
+    parameters: Parameters,
+) -> Result<Json<DeploymentList>, ApiError> {
+    let parameters = parameters.only(&["project", "before", "limit"])?;
+    let limit = parameters.limit()?;
+    let before = parameters.parse("before", "a deployment number", |text| text.parse().ok())?;
+    let project = match parameters.get("project") {
+        Some(name) => Some(find(&context, name).await?.project.id),
+        None => None,
+    };
+    let found =
+        context.store.deployments_in(caller.scope(), project, before.unwrap_or(i64::MAX), limit).await?;
+    let is_full_page = found.len() >= usize::try_from(limit).unwrap_or(usize::MAX);
+    let next = found.last().filter(|_| is_full_page).map(|it| it.id.0.to_string());
+    let mut items = Vec::new();
+    for deployment in found {
+        items.push(service_json::for_caller(&caller, load_deployment_json(&context, &deployment).await?));
+    }
+    Ok(Json(DeploymentList { items, next }))
+}
+
+/// Shows a deployment.
+#[utoipa::path(get, path = "/deployments/{id}", operation_id = "show_deployment", tag = "services",
+    params(("id" = String, Path, description = "The deployment's number.")),
+    responses((status = OK, description = "The deployment and its progress.", body = DeploymentJson)))]
+pub(super) async fn show_deployment(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<DeploymentJson>, ApiError> {
+    let deployment = find_deployment(&context, &id).await?;
+    Ok(Json(service_json::for_caller(&caller, load_deployment_json(&context, &deployment).await?)))
+}
+
+/// Aborts a running deployment and rolls its services back. Requires the operator role.
+#[utoipa::path(post, path = "/deployments/{id}/abort", operation_id = "abort_deployment", tag = "services",
+    params(("id" = String, Path, description = "The deployment's number.")),
+    responses((status = OK, description = "The deployment is rolling back.", body = DeploymentJson)))]
+pub(super) async fn abort(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<DeploymentJson>, ApiError> {
+    caller.require(Role::Operator)?;
+    let deployment = find_deployment(&context, &id).await?;
+    let entry = caller.entry("deployment.abort", format!("deployment/{id}"));
+    let reason = format!("aborted by {}", caller.name());
+    if !context.store.abort_deployment(deployment.id, reason, entry).await? {
+        let state = deployment.state.as_str();
+        return Err(ApiError::conflict(format!(
+            "deployment {id} is {state}; only a running deployment can be aborted"
+        )));
+    }
+    context.services.enqueue_reconcile(deployment.project_id);
+    let deployment = find_deployment(&context, &id).await?;
+    Ok(Json(load_deployment_json(&context, &deployment).await?))
+}
+
+/// Builds the response to a request that may have started a deployment.
+pub(crate) async fn deployment_response(
+    context: &Context,
+    deployment: Option<Deployment>,
+) -> Result<Response, ApiError> {
+    match deployment {
+        Some(deployment) => {
+            let body = load_deployment_json(context, &deployment).await?;
+            Ok((StatusCode::CREATED, Json(body)).into_response())
+        }
+        None => Ok(StatusCode::NO_CONTENT.into_response()),
+    }
+}
+
+pub(crate) fn project_name(name: &str) -> Result<String, ApiError> {
+    if hosting_model::service::is_name(name) {
+        return Ok(name.to_owned());
+    }
+    let text =
+        "a project name must be at most 55 lowercase letters and digits, with _ and - allowed in between";
+    Err(ApiError::parameter("project", text))
+}
+
+pub(crate) async fn find(context: &Context, name: &str) -> Result<ProjectSnapshot, ApiError> {
+    let found = context.store.project(name).await?;
+    found.ok_or_else(|| ApiError::not_found(format!("there is no project {name}")))
+}
+
+pub(super) async fn find_deployment(context: &Context, id: &str) -> Result<Deployment, ApiError> {
+    let number: i64 =
+        id.parse().map_err(|_| ApiError::parameter("id", "the deployment ID must be a number"))?;
+    let found = context.store.deployment(DeploymentId(number)).await?;
+    found.ok_or_else(|| ApiError::not_found(format!("there is no deployment {number}")))
+}
+
+async fn project_json(
+    context: &Context,
+    caller: &Caller,
+    world: ProjectSnapshot,
+    hosts: &service_json::Hosts,
+) -> Result<ProjectJson, ApiError> {
+    let used = |name: &str| {
+        world.services.iter().filter_map(|it| world.desired(it).release).any(|release| {
+            release.spec.container.mounts.iter().any(|mount| {
+                matches!(&mount.source, hosting_model::service::MountSource::Volume { volume, .. } if volume == name)
+            })
+        })
+    };
+    let volumes = world.volumes.iter().map(|it| Volume {
+        name: it.spec.name.clone(),
+        host: service_json::host_name(hosts, &it.host_id),
+        used: used(&it.spec.name) || scheduler::anonymous::is_mounted(&world, &it.spec),
+    });
+    let deployment = match &world.deployment {
+        Some(deployment) => {
+            Some(service_json::for_caller(caller, deployment_json(context, deployment, &world).await?))
+        }
+        None => None,
+    };
+    Ok(ProjectJson {
+        name: world.project.name.clone(),
+        services: world.services.iter().map(|it| service_json::service(context, &world, it, hosts)).collect(),
+        deployment,
+        volumes: volumes.collect(),
+        created_at: rfc3339(world.project.created_at),
+    })
+}
+
+pub(super) async fn load_deployment_json(
+    context: &Context,
+    deployment: &Deployment,
+) -> Result<DeploymentJson, ApiError> {
+    let world = find(context, deployment.project_id.as_str()).await?;
+    deployment_json(context, deployment, &world).await
+}
+
+async fn deployment_json(
+    context: &Context,
+    deployment: &Deployment,
+    world: &ProjectSnapshot,
+) -> Result<DeploymentJson, ApiError> {
+    let mut services = Vec::new();
+    for item in &deployment.items {
+        let releases = context.store.releases(item.service_id.clone(), 1000).await?;
+        let number = |id: &Option<host_proto::id::ReleaseId>| {
+            let id = id.as_ref()?;
+            releases.iter().find(|it| it.id == *id).map(|it| it.number)
+        };
+        let target = item.to.as_ref().and_then(|id| releases.iter().find(|it| it.id == *id));
+        let (new, old): (Vec<_>, Vec<_>) = world.replicas_of(&item.service_id).partition(|it| {
+            let hash = world.release_of(it).map(|release| &release.container_hash);
+            hash.is_some() && hash == target.map(|release| &release.container_hash)
+        });
+        let working = |all: &[&Replica]| {
+            let live = &context.services.live;
+            let is_known =
+                |host| live.presence(host) == scheduler::Presence::Online && !live.is_without_engine(host);
+            let working = all.iter().filter(|it| world.is_working(it) && is_known(&it.host_id));
+            u32::try_from(working.count()).unwrap_or(u32::MAX)
+        };
+        let (state, reason) = match &item.outcome {
+            ItemOutcome::Waiting => (DeployedState::Waiting, None),
+            ItemOutcome::Done => {
+                let warning = new.iter().find_map(|it| it.report.as_ref()?.warning.clone());
+                let notes = scheduler::canary::summary(&item.canary).into_iter().chain(warning);
+                (DeployedState::Done, notes.reduce(|one, other| format!("{one}; {other}")))
+            }
+            ItemOutcome::Failed(error) => (DeployedState::Failed, Some(error.clone())),
+        };
+        let waits =
+            (!deployment.state.is_finished()).then(|| context.services.waits_for(&item.service_id)).flatten();
+        // Include the cause of the delay, such as an unresponsive registry. It may still resolve.
+        let last_error =
+            new.iter().filter(|it| !it.is_ready()).find_map(|it| it.report.as_ref()?.last_error.as_deref());
+        let waits = waits.map(|description| match last_error {
+            Some(last_error) => format!("{description}: {last_error}"),
+            None => description,
+        });
+        services.push(DeployedService {
+            name: item.service_name.clone(),
+            from: number(&item.from),
+            to: number(&item.to),
+            state: state.into(),
+            reason,
+            waits_for: waits,
+            ready: working(&new),
+            old_ready: working(&old),
+            wanted: target.map_or(0, |release| world.replica_count(release)),
+        });
+    }
+    Ok(DeploymentJson {
+        id: deployment.id.0.to_string(),
+        project: world.project.name.clone(),
+        state: deployment.state.as_str().to_owned(),
+        reason: deployment.reason.clone(),
+        services,
+        created_by: deployment.created_by.clone(),
+        message: deployment.message.clone(),
+        created_at: rfc3339(deployment.created_at),
+        finished_at: deployment.finished_at.map(rfc3339),
+    })
+}

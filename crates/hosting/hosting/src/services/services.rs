@@ -1,0 +1,267 @@
+//! /api/v1/services and /api/v1/replicas.
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::Response;
+use hosting_api::services::{
+    Release as ReleaseJson, ReleaseList, Rollback, Scale, Service as ServiceJson, ServiceList,
+};
+use hosting_model::hosting::{ProjectSnapshot, Release};
+use model::Role;
+use scheduler::describe as words;
+use server_base::clock::rfc3339;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, Parameters, PathParts};
+
+use super::projects::{deployment_response, find};
+use super::service_json;
+use crate::context::Context;
+
+/// Maximum number of releases listed.
+const MAX_RELEASES: u32 = 200;
+
+/// Lists services with their replicas.
+#[utoipa::path(get, path = "/services", operation_id = "list_services", tag = "services",
+    params(("project" = Option<String>, Query, description = "Filter by project.")),
+    responses((status = OK, description = "The services, sorted by project and name.", body = ServiceList)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+    parameters: Parameters,
+) -> Result<Json<ServiceList>, ApiError> {
+    let parameters = parameters.only(&["project"])?;
+    let hosts = service_json::hosts(&context).await?;
+    let projects = match parameters.get("project") {
+        Some(name) => vec![find(&context, name).await?.project],
+        None => context.store.projects().await?,
+    };
+    let mut items = Vec::new();
+    for project in projects.into_iter().filter(|it| caller.can_access_project(&it.name)) {
+        let Some(world) = context.store.project(project.id.as_str()).await? else { continue };
+        items.extend(world.services.iter().map(|it| service_json::service(&context, &world, it, &hosts)));
+    }
+    Ok(Json(ServiceList { items }))
+}
+
+/// Shows a service.
+#[utoipa::path(get, path = "/services/{project}/{service}", operation_id = "show_service", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = OK, description = "The service.", body = ServiceJson)))]
+pub(super) async fn show(
+    State(context): State<Context>,
+    _: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Json<ServiceJson>, ApiError> {
+    let hosts = service_json::hosts(&context).await?;
+    let (world, service) = find_service(&context, &project, &name).await?;
+    Ok(Json(service_json::service(&context, &world, &service, &hosts)))
+}
+
+/// Lists the releases of a service.
+#[utoipa::path(get, path = "/services/{project}/{service}/releases", operation_id = "list_releases", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = OK, description = "Up to 200 releases, newest first.", body = ReleaseList)))]
+pub(super) async fn releases(
+    State(context): State<Context>,
+    _: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Json<ReleaseList>, ApiError> {
+    let (_, service) = find_service(&context, &project, &name).await?;
+    let releases = context.store.releases(service.id.clone(), MAX_RELEASES).await?;
+    let successful = context.store.good_releases(service.id.clone()).await?;
+    let replaced = context.store.replaced_releases(service.id.clone()).await?;
+    let before = |release: &Release| {
+        let id = replaced.get(&release.id)?;
+        releases.iter().find(|it| it.id == *id)
+    };
+    let items = releases.iter().map(|release| ReleaseJson {
+        number: release.number,
+        image: release.spec.container.image.short(),
+        current: service.current.as_ref() == Some(&release.id),
+        served: successful.contains(&release.id) && release.spec.scale.count() > 0,
+        replicas: release.spec.scale.count(),
+        author: release.author.clone(),
+        message: release.message.clone(),
+        created_at: rfc3339(release.created_at),
+        changes: before(release)
+            .map(|before| words::changes(&before.spec, &release.spec))
+            .unwrap_or_default(),
+    });
+    Ok(Json(ReleaseList { items: items.collect() }))
+}
+
+/// Rolls back to an earlier release. Requires the operator role.
+#[utoipa::path(post, path = "/services/{project}/{service}/rollback", operation_id = "roll_back_service",
+    tag = "services", request_body = Rollback,
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The deployment has started.",
+        body = hosting_api::services::Deployment),
+        (status = NO_CONTENT, description = "The service already runs that release.")))]
+pub(super) async fn roll_back(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+    Body(body): Body<Rollback>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let plan = context.services.plan_rollback(&project, &name, body.to).await?;
+    require_own_hosts(&context, &caller, &plan).await?;
+    let entry = caller.entry("service.rollback", format!("service/{project}/{name}"));
+    let message = if body.message.is_empty() { "roll back".to_owned() } else { body.message };
+    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
+    deployment_response(&context, deployment).await
+}
+
+/// Scales a service. The next deployment resets the count to that in the Compose files. Requires the
+/// operator role.
+#[utoipa::path(post, path = "/services/{project}/{service}/scale", operation_id = "scale_service", tag = "services",
+    request_body = Scale,
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The deployment has started.",
+        body = hosting_api::services::Deployment),
+        (status = NO_CONTENT, description = "The service already has that replica count.")))]
+pub(super) async fn scale(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+    Body(body): Body<Scale>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let plan = context.services.plan_scale(&project, &name, body.replicas).await?;
+    require_own_hosts(&context, &caller, &plan).await?;
+    let entry = caller.entry("service.scale", format!("service/{project}/{name}"));
+    let message = format!("scale {name} to {}", body.replicas);
+    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
+    deployment_response(&context, deployment).await
+}
+
+/// Replaces the replicas of a service with new ones of the same release. Requires the operator role.
+#[utoipa::path(post, path = "/services/{project}/{service}/restart", operation_id = "restart_service", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The deployment has started.",
+        body = hosting_api::services::Deployment)))]
+pub(super) async fn restart(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let plan = context.services.plan_restart(&project, &name).await?;
+    require_own_hosts(&context, &caller, &plan).await?;
+    let entry = caller.entry("service.restart", format!("service/{project}/{name}"));
+    let message = format!("restart {name}");
+    deployment_response(
+        &context,
+        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
+    )
+    .await
+}
+
+/// Stops a service and keeps its volumes. The next deployment of the project starts it again. Requires the
+/// operator role.
+#[utoipa::path(post, path = "/services/{project}/{service}/stop", operation_id = "stop_service", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The deployment has started.",
+        body = hosting_api::services::Deployment),
+        (status = NO_CONTENT, description = "The service is already stopped.")))]
+pub(super) async fn stop(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let plan = context.services.plan_stop(&project, &name).await?;
+    let entry = caller.entry("service.stop", format!("service/{project}/{name}"));
+    let message = format!("stop {name}");
+    deployment_response(
+        &context,
+        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
+    )
+    .await
+}
+
+/// Starts a stopped service with as many replicas as it last had. Requires the operator role.
+#[utoipa::path(post, path = "/services/{project}/{service}/start", operation_id = "start_service", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The deployment has started.",
+        body = hosting_api::services::Deployment),
+        (status = NO_CONTENT, description = "The service is not stopped.")))]
+pub(super) async fn start(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let plan = context.services.plan_start(&project, &name).await?;
+    require_own_hosts(&context, &caller, &plan).await?;
+    let entry = caller.entry("service.start", format!("service/{project}/{name}"));
+    let message = format!("start {name}");
+    deployment_response(
+        &context,
+        context.services.start_planned(&plan, &caller.name(), &message, &entry).await?,
+    )
+    .await
+}
+
+/// Removes a service and keeps its volumes. Requires the operator role.
+#[utoipa::path(delete, path = "/services/{project}/{service}", operation_id = "remove_service", tag = "services",
+    params(("project" = String, Path, description = "The project's name."),
+        ("service" = String, Path, description = "The service's name.")),
+    responses((status = CREATED, description = "The service's replicas are stopping.",
+        body = hosting_api::services::Deployment)))]
+pub(super) async fn remove(
+    State(context): State<Context>,
+    caller: Caller,
+    PathParts((project, name)): PathParts<(String, String)>,
+) -> Result<Response, ApiError> {
+    caller.require(Role::Operator)?;
+    let plan = context.services.plan_removal(&project, Some(&name)).await?;
+    let entry = caller.entry("service.remove", format!("service/{project}/{name}"));
+    let message = format!("remove {name}");
+    let deployment = context.services.start_planned(&plan, &caller.name(), &message, &entry).await?;
+    deployment_response(&context, deployment).await
+}
+
+/// Checks that a plan uses only the caller's hosts. A release that was deployed without a scope is not limited to them.
+pub(crate) async fn require_own_hosts(
+    context: &Context,
+    caller: &Caller,
+    plan: &hosting_core::services::deploy::DeploymentPlan,
+) -> Result<(), ApiError> {
+    let growing = plan.planned.iter().filter(|it| caller.scope().is_some() && it.after() > 0);
+    let names: Vec<String> = growing.flat_map(|it| it.hosts.clone()).collect();
+    for name in names {
+        if !context
+            .store
+            .host(name)
+            .await?
+            .is_some_and(|host| crate::context::scope::may_place(caller, &host))
+        {
+            return Err(ApiError::forbidden(
+                "this release would run on a host outside your scope; deploy the project first",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Loads a service and its project.
+pub(crate) async fn find_service(
+    context: &Context,
+    project: &str,
+    name: &str,
+) -> Result<(ProjectSnapshot, hosting_model::hosting::Service), ApiError> {
+    let world = find(context, project).await?;
+    let service = world.service(name).cloned();
+    let service =
+        service.ok_or_else(|| ApiError::not_found(format!("there is no service {project}/{name}")))?;
+    Ok((world, service))
+}

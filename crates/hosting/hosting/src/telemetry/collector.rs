@@ -1,0 +1,191 @@
+//! Adds a Collector to a project that sets `x-muster.telemetry`. It is an ordinary global service under Muster's
+//! supervisor, and its configuration is delivered as project secrets.
+
+use host_proto::desired::telemetry::{BINARY_PATH, OTLP_HTTP_PORT};
+use hosting_api::services::telemetry::SetAppTelemetry;
+use hosting_api::services::{Deploy, TextFile};
+use hosting_core::services::deploy::{DeployError, ValidatedDeployment};
+use hosting_model::service::{ContainerSpec, NetworkSpec, SharedResources, TelemetryRole};
+use serde_json::{Value, json};
+
+use crate::context::Context;
+
+/// The name of the service, and the prefix of its secrets.
+const NAME: &str = "muster-collector";
+const OTLP_GRPC_PORT: u16 = 4317;
+const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
+
+impl Context {
+    /// Adds the Collector to a request that needs one, and points the services at it.
+    pub(crate) async fn add_collector(
+        &self,
+        validated: &mut ValidatedDeployment,
+        is_scoped: bool,
+    ) -> Result<(), DeployError> {
+        let is_source = |it: &compose::Service| it.spec.container.telemetry.is_some();
+        if !validated.compose.services.iter().any(is_source) {
+            return Ok(());
+        }
+        let settings = self.collector_settings(validated, is_scoped).await?;
+        let project = &mut validated.compose;
+        let sources = project.services.iter().filter(|it| is_source(it));
+        let mut networks: Vec<_> = project.networks.iter().filter(|it| !it.external).cloned().collect();
+        networks.retain(|network| sources.clone().any(|it| it.spec.shared.network(&network.name).is_some()));
+        if networks.iter().all(|it| it.internal) {
+            networks.push(NetworkSpec { name: NAME.to_owned(), ..NetworkSpec::default() });
+            project.networks.extend(networks.last().cloned());
+            project.networks.sort_by(|a, b| a.name.cmp(&b.name));
+        }
+        for service in project.services.iter_mut().filter(|it| is_source(it)) {
+            if networks.iter().any(|it| service.spec.shared.network(&it.name).is_some()) {
+                set_endpoint(&mut service.spec.container);
+            } else {
+                let name = &service.name;
+                validated.warnings.push(format!(
+                    "{name} is on none of the project's own networks, so it gets no {ENDPOINT}"
+                ));
+            }
+        }
+        if project.services.iter().any(|it| is_source(it) && !it.spec.domains.is_empty()) {
+            validated.warnings.extend(self.request_export_warnings().await?);
+        }
+        let opamp = url::Url::parse(&self.info.opamp_endpoint).ok();
+        let opamp_port = opamp.and_then(|it| it.port_or_known_default()).unwrap_or_default();
+        let added = ValidatedDeployment::parse(
+            &project.name,
+            &request(&settings, &networks, self.collector_files(&settings, &project.name)),
+        )?;
+        for mut service in added.compose.services {
+            service.spec.container.telemetry = Some(TelemetryRole::Collector { opamp_port });
+            service.spec.shared = SharedResources::of(&service.spec.container, &project.networks, &[]);
+            project.services.push(service);
+        }
+        validated.contents.extend(added.contents);
+        Ok(())
+    }
+
+    async fn collector_settings(
+        &self,
+        validated: &ValidatedDeployment,
+        is_scoped: bool,
+    ) -> Result<SetAppTelemetry, DeployError> {
+        let refuse = |reason: &str| DeployError::Refused(vec![format!("x-muster.telemetry: {reason}")]);
+        let compose::Project { name, services, networks, secrets, .. } = &validated.compose;
+        let names = services.iter().map(|it| &it.name).chain(networks.iter().map(|it| &it.name));
+        if let Some(taken) = names.chain(secrets.iter().map(|it| &it.name)).find(|it| it.starts_with(NAME)) {
+            return Err(refuse(&format!("names that start with {NAME} are reserved; rename {taken}")));
+        }
+        if validated.adopt.is_some() {
+            return Err(refuse("adopt the project without it, and then deploy with it"));
+        }
+        // Anyone who can exec into the Collector can read the backend's credentials and the enrolment token.
+        if is_scoped && !self.store.project(name.as_str()).await?.iter().any(crate::telemetry::has_collector)
+        {
+            return Err(refuse("an operator without a scope must deploy the project with it once"));
+        }
+        let settings = crate::telemetry::settings(self).await?;
+        settings.ok_or_else(|| refuse("no backend is set; run muster telemetry set --endpoint URL"))
+    }
+
+    /// Returns warnings if the ingress would not export all requests.
+    async fn request_export_warnings(&self) -> Result<Vec<String>, DeployError> {
+        if !self.services.ingress.snapshot().await?.rows.settings.access_log {
+            return Ok(vec![
+                "requests are not exported while the access log is off; see muster ingress set".to_owned(),
+            ]);
+        }
+        let hosts = self.store.hosts().await?;
+        let outdated = scheduler::ingress::hosts(&hosts).into_iter().filter(|it| !it.facts.telemetry);
+        Ok(outdated
+            .map(|it| format!("requests through {} are not exported until its agent is upgraded", it.name))
+            .collect())
+    }
+
+    /// Generates the Collector's configuration files. Remote configuration is merged over the pipelines, but cannot
+    /// change the ports that the services send to.
+    fn collector_files(&self, settings: &SetAppTelemetry, project: &str) -> Vec<(&'static str, String)> {
+        let literal = |text: &str| text.replace('$', "$$");
+        let endpoint = literal(&self.info.opamp_endpoint);
+        let mut supervisor = json!({
+            "server": {
+                "endpoint": endpoint.strip_prefix("http").map_or(endpoint.clone(), |rest| format!("ws{rest}")),
+                "headers": { "Authorization": format!("Bearer {}", literal(settings.enrolment_token.as_deref().unwrap_or_default())) },
+            },
+            "capabilities": { "accepts_remote_config": true, "accepts_restart_command": true, "reports_available_components": true },
+            "agent": {
+                "executable": settings.executable.as_deref().map(literal),
+                "run_as": "10001",
+                "passthrough_logs": true,
+                "config_files": [path("pipelines"), "$REMOTE_CONFIG", path("receiver")],
+                "description": { "non_identifying_attributes": { "host.name": "${env:MUSTER_HOST_NAME}", "muster.project": project } },
+            },
+            "allow": { "paths": [], "executables": [] },
+            "storage": { "directory": "/.muster-state" },
+        });
+        let ca = self.info.ca_pem.clone().map(|pem| ("ca", pem));
+        if ca.is_some() {
+            supervisor["server"]["tls"] =
+                json!({ "ca_file": path("ca"), "include_system_ca_certs_pool": true });
+        }
+        let pipeline = json!({ "receivers": ["otlp"], "processors": ["memory_limiter/muster", "batch/muster"], "exporters": ["otlp_http/muster"] });
+        let pipelines = json!({
+            "processors": { "memory_limiter/muster": { "check_interval": "1s", "limit_mib": 400 }, "batch/muster": {} },
+            "exporters": { "otlp_http/muster": {
+                "endpoint": settings.endpoint.as_deref().map(literal),
+                "headers": format!("${{file:{}}}", path("headers")),
+            } },
+            "service": { "pipelines": { "logs/muster": pipeline, "metrics/muster": pipeline, "traces/muster": pipeline } },
+        });
+        let [grpc, http] =
+            [OTLP_GRPC_PORT, OTLP_HTTP_PORT].map(|port| json!({ "endpoint": format!("0.0.0.0:{port}") }));
+        let receiver = json!({ "receivers": { "otlp": { "protocols": { "grpc": grpc, "http": http } } } });
+        let headers: Value =
+            settings.headers.iter().flatten().map(|(name, value)| (name, literal(value))).collect();
+        let files = [
+            ("supervisor", supervisor),
+            ("pipelines", pipelines),
+            ("receiver", receiver),
+            ("headers", headers),
+        ];
+        files.into_iter().map(|(name, value)| (name, format!("{value:#}"))).chain(ca).collect()
+    }
+}
+
+fn path(file: &str) -> String {
+    format!("/run/secrets/{NAME}-{file}")
+}
+
+/// Builds a deploy request for the Collector as a standalone project.
+fn request(settings: &SetAppTelemetry, networks: &[NetworkSpec], files: Vec<(&str, String)>) -> Deploy {
+    let networks: Value = networks.iter().map(|it| (&it.name, json!({}))).collect();
+    let secrets = files.iter().map(|(name, _)| (format!("{NAME}-{name}"), json!({ "environment": name })));
+    let service = json!({
+        "image": settings.image,
+        "entrypoint": [BINARY_PATH, "supervisor", "--config", path("supervisor")],
+        "command": [],
+        // The supervisor creates its directory, and then switches to `run_as`.
+        "user": "0",
+        "restart": "always",
+        "stop_grace_period": "15s",
+        "deploy": { "mode": "global" },
+        "networks": networks,
+        "secrets": secrets.clone().map(|(name, _)| name).collect::<Value>(),
+        "x-muster": { "health": { "tcp": OTLP_HTTP_PORT, "interval": "2s", "start_period": "90s" } },
+    });
+    let text =
+        json!({ "services": { NAME: service }, "networks": networks, "secrets": secrets.collect::<Value>() });
+    let mut request = Deploy::default();
+    request.files.push(TextFile { name: "x-muster.telemetry".to_owned(), text: format!("{text:#}") });
+    request.variables.extend(files.into_iter().map(|(name, text)| (name.to_owned(), text)));
+    request
+}
+
+/// A service that has an endpoint keeps it, and one that names a protocol gets that protocol's port.
+fn set_endpoint(ContainerSpec { env, .. }: &mut ContainerSpec) {
+    if env.get(ENDPOINT).is_none_or(String::is_empty) {
+        let protocol =
+            env.entry("OTEL_EXPORTER_OTLP_PROTOCOL".to_owned()).or_insert_with(|| "http/protobuf".to_owned());
+        let port = if protocol == "grpc" { OTLP_GRPC_PORT } else { OTLP_HTTP_PORT };
+        env.insert(ENDPOINT.to_owned(), format!("http://{NAME}:{port}"));
+    }
+}

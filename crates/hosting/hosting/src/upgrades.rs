@@ -1,0 +1,120 @@
+//! Agent upgrades (REQ-5). The task polls the hosts of the current wave with the `upgrade` request itself, which a host
+//! acts on once, so a lost message or a restart on either side needs no special handling.
+
+mod routes;
+mod waves;
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use host_proto::upgrade::{FEATURE, UpgradeStatus};
+use host_proto::{Frame, ToAgent, ToServer};
+use hosting_core::live::LinkCommand;
+use hosting_store::upgrades::{HostProgress, Upgrade};
+pub(crate) use routes::{download, router};
+use serde_json::json;
+use server_base::{clock, error_chain};
+use store::{AuditEntry, StoreError};
+use tokio::sync::mpsc;
+
+use crate::Context;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout for a host's response to a poll.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an uploaded binary is kept.
+const BINARY_RETENTION: Duration = Duration::from_hours(24);
+
+/// Returns the error message for a host whose agent lacks a feature.
+pub(crate) fn outdated_agent_message(host: &str, feature: &str) -> String {
+    format!(
+        "the agent on {host} is too old for {feature}; upgrade this host: replace its muster binary and run \
+         `systemctl restart muster-agent` there"
+    )
+}
+
+pub(crate) async fn run(context: Context) {
+    loop {
+        match advance(&context).await {
+            Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
+            Ok(false) => {
+                let started = context.services.live.upgrade_started.notified();
+                let idle = tokio::time::timeout(Duration::from_hours(1), started).await.is_err();
+                if idle
+                    && context
+                        .store
+                        .expire_agent_binaries(clock::now().before(BINARY_RETENTION))
+                        .await
+                        .is_ok_and(|it| it > 0)
+                {
+                    context.blobs.collect_garbage(&context.store).await;
+                }
+            }
+            Err(error) => {
+                tracing::error!(error = %error_chain(&error), "cannot advance the host upgrade");
+                tokio::time::sleep(Duration::from_secs(5)).await;
+            }
+        }
+    }
+}
+
+/// Takes one step. Returns whether an upgrade is still running.
+async fn advance(context: &Context) -> Result<bool, StoreError> {
+    let running = context.store.upgrades(None, 1).await?.pop().filter(|it| it.finished_at.is_none());
+    let Some(mut upgrade) = running else { return Ok(false) };
+    let before = upgrade.plan.clone();
+    let responses = join_all(upgrade.plan.hosts.iter().map(|host| poll(context, &upgrade, host))).await;
+    let (live, now) = (&context.services.live, clock::now());
+    for (host, response) in upgrade.plan.hosts.iter_mut().zip(responses) {
+        waves::observe(host, response, before.timeout_seconds, now, live.uptime());
+    }
+    // Hosts need some time to reconnect after the server starts.
+    let settled = live.uptime() >= live.timers.offline_after;
+    let readiness = |host: &HostProgress| match live.has_feature(&host.id, FEATURE) {
+        Some(true) => waves::Readiness::Ready,
+        None if !settled || live.presence(&host.id) == scheduler::Presence::Online => {
+            waves::Readiness::Reconnecting
+        }
+        _ => waves::Readiness::Offline,
+    };
+    let ended = waves::step(&mut upgrade.plan, upgrade.cancelled, now, readiness);
+    if ended || upgrade.plan != before {
+        let end = ended.then(|| {
+            let detail = json!({ "state": waves::outcome(&upgrade.plan, upgrade.cancelled).as_str() });
+            AuditEntry::of_system(now, "host-upgrade.end", format!("host-upgrade/{}", upgrade.id))
+                .with(None, Some(detail))
+        });
+        context.store.update_upgrade(upgrade.id, upgrade.plan, end).await?;
+        context.hub.hosts_changed(before.hosts.iter().map(|host| host.id.to_string()));
+    }
+    Ok(!ended)
+}
+
+/// Sends the request to a host of the current wave and waits for its status.
+async fn poll(context: &Context, upgrade: &Upgrade, host: &HostProgress) -> Option<UpgradeStatus> {
+    let binary =
+        upgrade.plan.binaries.iter().find(|it| it.arch == host.arch).filter(|_| waves::is_active(host))?;
+    // The number alone could repeat after the database is restored.
+    let upgrade_id = format!("{}-{}", upgrade.id, upgrade.created_at.0);
+    let request = ToAgent::Upgrade(host_proto::upgrade::Upgrade {
+        upgrade_id: upgrade_id.clone(),
+        sha256: binary.sha256.clone(),
+        size: binary.size,
+        signature: binary.signature.clone(),
+        confirm_timeout_ms: u64::from(upgrade.plan.timeout_seconds) * 1000,
+    });
+    let (sender, mut responses) = mpsc::channel(64);
+    context
+        .services
+        .live
+        .send_command(&host.id, LinkCommand::Request(Box::new(Frame::notification(request)), Some(sender)));
+    let response = async {
+        loop {
+            match responses.recv().await? {
+                ToServer::UpgradeStatus(status) if status.upgrade_id == upgrade_id => return Some(status),
+                _ => {}
+            }
+        }
+    };
+    tokio::time::timeout(RESPONSE_TIMEOUT, response).await.ok().flatten()
+}

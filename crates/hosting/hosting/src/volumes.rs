@@ -1,0 +1,215 @@
+//! Volume backups and restores. A host streams a volume to the server, which encrypts it into a local file, uploads
+//! that to the target and reads it back. A restore fills new volumes and then switches services to them.
+//!
+//! Reading order: [`records`], [`backup`], [`transfer`], [`parts`], [`target`], [`restore`], [`schedule`], [`retention`],
+//! [`manifest`], [`scan`].
+
+#![expect(deprecated, reason = "X25519 keys: the age tool of Debian 12 cannot read post-quantum ones")]
+
+pub(crate) mod alerts;
+mod backup;
+mod manifest;
+mod parts;
+mod ranges;
+mod records;
+mod restore;
+mod retention;
+mod routes;
+mod scan;
+mod schedule;
+mod target;
+mod transfer;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use age::secrecy::ExposeSecret;
+use age::x25519::Identity;
+use host_proto::id::{HostId, TaskId};
+use host_proto::task::{JOBS, Job, Outcome, Work};
+use hosting_model::hosting::{ProjectSnapshot, Task};
+use hosting_store::backups::Filter;
+use hosting_store::tasks::TaskWrite;
+use records::{BackupRecord, BackupState, RestoreRecord};
+pub(crate) use routes::router;
+use scheduler::Presence;
+use server_base::blobs::files::FileBlobs;
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use store::StoreError;
+use tokio::sync::{Mutex, Notify};
+use tokio::task::{AbortHandle, JoinSet};
+pub use transfer::backup_endpoint;
+
+use crate::Context;
+
+/// Where volume backups are, relative to the blob store.
+pub const DIRECTORY: &str = "volume-backups";
+/// The name of the sealed age identity.
+const IDENTITY_SECRET: &str = "backup/age-identity";
+/// Timeout for a backup or restore on a host.
+const TIMEOUT: Duration = Duration::from_hours(24);
+const POLL_BUSY: Duration = Duration::from_millis(500);
+const POLL_IDLE: Duration = Duration::from_secs(5);
+
+/// The backup state of one server process.
+#[derive(Debug)]
+pub(crate) struct Backups {
+    directory: PathBuf,
+    /// Held from checking a change against other records until it is written.
+    changes: Mutex<()>,
+    creating_key: Mutex<()>,
+    wake: Notify,
+    uploads: parts::Uploads,
+}
+
+impl Backups {
+    /// Deletes incoming backups left by a crash. The caller must be the leader.
+    pub(crate) fn open(blobs: &FileBlobs) -> Self {
+        let directory = blobs.backend().path(DIRECTORY);
+        let _ = std::fs::remove_dir_all(directory.join(transfer::INCOMING));
+        let (changes, creating_key, wake, uploads) = Default::default();
+        Self { directory, changes, creating_key, wake, uploads }
+    }
+}
+
+/// Starts scheduled backups, advances backups and restores, and scans the targets.
+pub(crate) async fn run(context: Context) {
+    // Every server backup must have the key, or it could not read the volume backups that are taken after it.
+    if let Err(error) = identity(&context).await {
+        tracing::warn!("cannot create the backup key: {}", error.detail());
+    }
+    tokio::join!(advance_forever(&context), scan::run(&context));
+}
+
+async fn advance_forever(context: &Context) {
+    let mut transfers = Transfers::default();
+    loop {
+        let busy = advance(context, &mut transfers).await.unwrap_or_else(|error| {
+            tracing::warn!("cannot advance backups: {}", error.detail());
+            false
+        });
+        let _ =
+            tokio::time::timeout(if busy { POLL_BUSY } else { POLL_IDLE }, context.backups.wake.notified())
+                .await;
+    }
+}
+
+/// Uploads, verifications and deletions in progress, by backup.
+#[derive(Default)]
+struct Transfers {
+    tasks: JoinSet<()>,
+    running: BTreeMap<String, (BackupState, AbortHandle)>,
+}
+
+impl Transfers {
+    const MAX: usize = 4;
+
+    /// Starts the transfer that a backup's state requires. A deletion first aborts the upload.
+    fn ensure(&mut self, context: &Context, backup: BackupRecord) {
+        while self.tasks.try_join_next().is_some() {}
+        self.running.retain(|_, (_, task)| !task.is_finished());
+        match self.running.get(&backup.id) {
+            Some((BackupState::Uploading | BackupState::Verifying, task))
+                if backup.state == BackupState::Deleting =>
+            {
+                task.abort();
+            }
+            None if backup.retry_at <= clock::now().0 && self.running.len() < Self::MAX => {
+                let (id, state) = (backup.id.clone(), backup.state);
+                self.running.insert(id, (state, self.tasks.spawn(backup::transfer(context.clone(), backup))));
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns whether anything is in progress.
+async fn advance(context: &Context, transfers: &mut Transfers) -> Result<bool, ApiError> {
+    let backups: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
+    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    let busy = !backups.is_empty() || !restores.is_empty();
+    for backup in backups {
+        match backup.state {
+            BackupState::Running => backup::await_host(context, &backup).await?,
+            _ => transfers.ensure(context, backup),
+        }
+    }
+    for restore in restores {
+        restore::advance(context, restore).await?;
+    }
+    schedule::start_due(context).await?;
+    Ok(busy)
+}
+
+/// The age identity of this server, which is created on first use.
+async fn identity(context: &Context) -> Result<Identity, ApiError> {
+    let _once = context.backups.creating_key.lock().await;
+    if let Some(sealed) = context.store.secret(IDENTITY_SECRET).await? {
+        let text =
+            context.sealer.open(IDENTITY_SECRET, &sealed).map_err(|error| ApiError::internal(&error))?;
+        return String::from_utf8_lossy(&text).parse().map_err(|_| StoreError::Corrupt("backup key").into());
+    }
+    let identity = Identity::generate();
+    let sealed = context.sealer.seal(IDENTITY_SECRET, identity.to_string().expose_secret().as_bytes());
+    context
+        .store
+        .put_secret(IDENTITY_SECRET, sealed.map_err(|error| ApiError::internal(&error))?, clock::now())
+        .await?;
+    Ok(identity)
+}
+
+/// Returns the writes that dispatch a job to a host.
+fn launch(context: &Context, mut task: Task, host: &HostId, work: Work) -> Result<Vec<TaskWrite>, ApiError> {
+    let timeout_ms = TIMEOUT.as_secs() * 1000;
+    task.host_id = Some(host.clone());
+    task.details.timeout_ms = timeout_ms;
+    let start = context
+        .services
+        .start_task(&task.id, &Job { id: task.id.clone(), log_offset: 0, timeout_ms, work })?;
+    Ok(vec![TaskWrite::Create(Box::new(task)), start])
+}
+
+/// Returns a host's name, or an error if it cannot run a job.
+async fn require_host(context: &Context, id: &HostId) -> Result<String, ApiError> {
+    let name = context.store.host(id.as_str()).await?.ok_or(StoreError::Missing("host"))?.name;
+    match context.services.live.presence(id) {
+        _ if context.services.live.supports(id, JOBS) => Ok(name),
+        Presence::Online => Err(ApiError::conflict(format!(
+            "host {name} is reconnecting, or its agent is too old; see muster hosts upgrade"
+        ))),
+        _ => Err(ApiError::conflict(format!("host {name} is offline"))),
+    }
+}
+
+/// How a task ended, if it has.
+async fn outcome(context: &Context, id: &TaskId) -> Result<Option<Outcome>, StoreError> {
+    Ok(context
+        .store
+        .task(id.clone())
+        .await?
+        .map_or_else(|| Some(Outcome::failed("its task has expired")), |it| it.outcome))
+}
+
+/// Why a task did not succeed.
+fn failure(outcome: Outcome) -> Option<String> {
+    let failed = outcome.status != host_proto::task::Status::Succeeded;
+    failed.then(|| outcome.error.unwrap_or_else(|| outcome.status.as_str().replace('_', " ")))
+}
+
+async fn project(context: &Context, name: &str) -> Result<ProjectSnapshot, ApiError> {
+    let world = context.store.project(name).await?;
+    world.ok_or_else(|| ApiError::not_found(format!("project {name:?} not found; see muster projects list")))
+}
+
+/// Notifies consoles, the task dispatcher and the background task.
+fn notify_changed(context: &Context, project: &str) {
+    context.services.tasks.changed.send_replace(());
+    context.hub.projects_changed([project.to_owned()]);
+    context.backups.wake.notify_one();
+}
+
+fn invalid(field: &str, detail: impl Into<String>) -> ApiError {
+    ApiError::unprocessable(Some(field.to_owned()), detail)
+}

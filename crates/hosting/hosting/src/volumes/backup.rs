@@ -1,0 +1,421 @@
+//! Backup lifecycle: running on a host, uploading until verified at the target (H56, H57), and deletion.
+
+use host_proto::Secret;
+use host_proto::desired::VolumeKind;
+use host_proto::report::ReplicaState;
+use host_proto::task::backup::{Backup, Data, XATTRS};
+use host_proto::task::{Outcome, Work};
+use hosting_api::volumes::{BackupMode, BackupOptions, NewBackup, SERVER_TARGET};
+use hosting_model::hosting::{ProjectSnapshot, Replica, Task, TaskKind, VolumePlacement};
+use hosting_store::backups::Filter;
+use hosting_store::tasks::TaskWrite;
+use scheduler::Presence;
+use scheduler::restore::{RESTORING, base_name, users};
+use serde_json::json;
+use server_base::blobs::location::BlobLocation;
+use server_base::blobs::s3::describe;
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use store::webhooks::{Event, EventKind};
+use store::{AuditEntry, StoreError};
+
+use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
+use super::target::{TargetRecord, remote};
+use super::{invalid, notify_changed, scan, schedule, transfer};
+use crate::Context;
+
+const MAX_COMMAND: usize = 8192;
+const RETRY: backoff::Exponential = backoff::Exponential::seconds(5, 15 * 60);
+
+/// Validates options and fills in their defaults, from the volume's schedule if it has one.
+pub(super) fn resolve(options: BackupOptions, defaults: BackupOptions) -> Result<BackupOptions, ApiError> {
+    let implied = options.dump_command.as_ref().map(|_| BackupMode::Dump);
+    let mode = options.mode.or(implied).or(defaults.mode).unwrap_or_default();
+    let target = options.target.or(defaults.target.clone()).unwrap_or_else(|| SERVER_TARGET.to_owned());
+    // A restore command belongs to the dump command that it came with.
+    let defaults =
+        if mode == BackupMode::Dump && implied.is_none() { defaults } else { BackupOptions::default() };
+    let options = BackupOptions {
+        target: Some(target),
+        mode: Some(mode),
+        dump_command: options.dump_command.or(defaults.dump_command),
+        restore_command: options.restore_command.or(defaults.restore_command),
+        service: options.service.or(defaults.service),
+    };
+    for (field, command) in
+        [("dump_command", &options.dump_command), ("restore_command", &options.restore_command)]
+    {
+        match (mode, command) {
+            (BackupMode::Dump, Some(command)) => check_command(field, command)?,
+            (BackupMode::Dump, None) => {
+                return Err(invalid(field, "the dump mode needs a dump command and a restore command"));
+            }
+            (_, Some(_)) => {
+                return Err(invalid(field, "dump and restore commands apply only to the dump mode"));
+            }
+            (_, None) => {}
+        }
+    }
+    Ok(options)
+}
+
+pub(super) fn check_command(field: &str, command: &str) -> Result<(), ApiError> {
+    match command.trim().is_empty() || command.len() > MAX_COMMAND || command.contains('\0') {
+        true => Err(invalid(field, format!("a command must have 1 to {MAX_COMMAND} bytes"))),
+        false => Ok(()),
+    }
+}
+
+/// Returns the location where a target stores its files.
+pub(super) async fn target_location(context: &Context, name: &str) -> Result<String, ApiError> {
+    if name == SERVER_TARGET {
+        if let bucket @ BlobLocation::S3 { .. } = context.blobs.backend().location() {
+            return Ok(format!("{bucket}/{}", super::DIRECTORY));
+        }
+        let directory = &context.backups.directory;
+        return Ok(std::path::absolute(directory).as_ref().unwrap_or(directory).display().to_string());
+    }
+    let unknown =
+        || invalid("target", format!("backup target {name:?} not found; see muster volumes targets list"));
+    Ok(context.store.record::<TargetRecord>(name).await?.ok_or_else(unknown)?.location)
+}
+
+/// Finds the single volume with a name or ID, and checks that it can be backed up in `mode`.
+pub(super) fn find_volume<'a>(
+    world: &'a ProjectSnapshot,
+    name: &str,
+    mode: Option<BackupMode>,
+) -> Result<&'a VolumePlacement, ApiError> {
+    let named =
+        |it: &&VolumePlacement| !it.pending_deletion && (it.spec.name == name || it.id.as_str() == name);
+    let volume = match world.volumes.iter().filter(named).collect::<Vec<_>>()[..] {
+        [one] if !one.spec.name.starts_with(RESTORING) => one,
+        [_, _, ..] => {
+            return Err(ApiError::conflict(format!(
+                "several hosts have a volume {name}; name one by its ID"
+            )));
+        }
+        _ => {
+            return Err(ApiError::not_found(format!(
+                "volume {name:?} not found in {}; see muster volumes list",
+                world.project.name
+            )));
+        }
+    };
+    match mode == Some(BackupMode::Dump)
+        || (volume.spec.kind() == VolumeKind::Directory && volume.spec.driver.is_none())
+    {
+        true => Ok(volume),
+        false => Err(invalid(
+            "mode",
+            format!("volume {name} is not a local directory; back it up with a dump command"),
+        )),
+    }
+}
+
+/// Creates the record of a backup that has not started.
+pub(super) fn record(
+    request: &NewBackup,
+    entry: &AuditEntry,
+    scheduled: bool,
+) -> Result<BackupRecord, StoreError> {
+    Ok(BackupRecord {
+        id: hosting_core::services::tasks::new_id()?.as_str().replace("tsk_", "bak_"),
+        project: request.project.clone(),
+        volume: request.volume.clone(),
+        mode: request.options.mode.unwrap_or_default(),
+        restore_command: request.options.restore_command.clone(),
+        target: request.options.target.clone().unwrap_or_default(),
+        scheduled,
+        created_by: entry.actor.name.clone(),
+        created_at: entry.at.0,
+        ..BackupRecord::default()
+    })
+}
+
+/// Dispatches a backup to the volume's host.
+pub(super) async fn start(
+    context: &Context,
+    mut request: NewBackup,
+    entry: AuditEntry,
+    scheduled: bool,
+) -> Result<BackupRecord, ApiError> {
+    let _changes = context.backups.changes.lock().await;
+    let world = super::project(context, &request.project).await?;
+    let name = base_name(&find_volume(&world, &request.volume, Some(BackupMode::Dump))?.spec.name).to_owned();
+    let schedule = context.store.record::<ScheduleRecord>(&format!("{}/{name}", world.project.name)).await?;
+    request.options = resolve(request.options, schedule.map(|it| it.options).unwrap_or_default())?;
+    let volume = find_volume(&world, &request.volume, request.options.mode)?;
+    let mut backup = BackupRecord {
+        project: world.project.name.clone(),
+        volume: name,
+        ..record(&request, &entry, scheduled)?
+    };
+    let location = target_location(context, &backup.target).await?;
+    backup.host = super::require_host(context, &volume.host_id).await?;
+    require_idle(context, &backup).await?;
+    let source = match &request.options.dump_command {
+        None => Data::Volume(scheduler::desired::engine_volume_name(&world, volume)),
+        Some(command) => {
+            let replica = dump_replica(&world, volume, request.options.service.as_deref())?;
+            backup.service = world.service_of(replica).map(|it| it.name.clone());
+            Data::Command { replica_id: replica.id.clone(), command: Secret::new(command.as_str()) }
+        }
+    };
+    if backup.mode != BackupMode::Dump {
+        backup.xattrs = context.services.live.supports(&volume.host_id, XATTRS);
+        if !backup.xattrs {
+            let text = "its backups omit extended attributes, ACLs and file capabilities; upgrade its agent";
+            context.services.alert(&volume.host_id, text.to_owned());
+        }
+    }
+    backup.key = key(&backup);
+    backup.location = format!("{location}/{}", backup.key);
+    let names = [backup.project.as_str(), "", &backup.volume];
+    let task = Task::new(
+        hosting_core::services::tasks::new_id()?,
+        TaskKind::Backup,
+        names,
+        &backup.created_by,
+        entry.at,
+    );
+    backup.task = Some((task.id.clone(), volume.host_id.clone()));
+    let work =
+        Work::Backup(Backup { backup_id: backup.id.clone(), source, stop: backup.mode == BackupMode::Stop });
+    let writes = super::launch(context, task, &volume.host_id, work)?;
+    let after = json!({ "backup": backup.id, "options": request.options });
+    let entry =
+        entry.with_object(format!("volume/{}/{}", backup.project, backup.volume)).with(None, Some(after));
+    context.store.put_record(backup.clone(), writes, Some(entry), clock::now()).await?;
+    notify_changed(context, &backup.project);
+    Ok(backup)
+}
+
+/// Rejects a concurrent backup of a volume, and a backup of a volume that a restore may not have filled yet.
+async fn require_idle(context: &Context, new: &BackupRecord) -> Result<(), ApiError> {
+    let backups: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
+    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    let same = |it: &&BackupRecord| {
+        (&it.project, &it.volume, &it.host, it.state)
+            == (&new.project, &new.volume, &new.host, BackupState::Running)
+    };
+    let restores_it =
+        |it: &&RestoreRecord| it.project == new.project && it.items.iter().any(|it| it.volume == new.volume);
+    match backups.iter().find(same).map(|it| &it.id).or(restores.iter().find(restores_it).map(|it| &it.id)) {
+        Some(id) => {
+            Err(ApiError::conflict(format!("volume {} is busy with {id}; wait for it to end", new.volume)))
+        }
+        None => Ok(()),
+    }
+}
+
+fn dump_replica<'a>(
+    world: &'a ProjectSnapshot,
+    volume: &'a VolumePlacement,
+    service: Option<&str>,
+) -> Result<&'a Replica, ApiError> {
+    let named =
+        |it: &Replica| service.is_none_or(|name| world.service_of(it).is_some_and(|it| it.name == name));
+    let running: Vec<_> = users(world, volume)
+        .filter(|it| it.is_active() && it.state() == ReplicaState::Running && named(it))
+        .collect();
+    match running.first() {
+        Some(first) if running.iter().all(|it| it.service_id == first.service_id) => Ok(first),
+        Some(_) => Err(invalid("service", "several services mount the volume; choose one with --service")),
+        None => Err(ApiError::conflict(format!(
+            "no running replica of {} mounts the volume",
+            service.unwrap_or("any service")
+        ))),
+    }
+}
+
+/// Sanitizes a name for use in an object key.
+pub(super) fn key_segment(text: &str) -> String {
+    text.chars().map(|it| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' }).take(128).collect()
+}
+
+/// `PROJECT/VOLUME/TIME-ID.tar.zst.age`, which is enough to find a backup without the database.
+fn key(backup: &BackupRecord) -> String {
+    let time = clock::rfc3339(model::UnixMillis(backup.created_at)).replace(['-', ':'], "");
+    let format = if backup.mode == BackupMode::Dump { "dump" } else { "tar" };
+    format!(
+        "{}/{}/{time:.15}Z-{}.{format}.zst.age",
+        key_segment(&backup.project),
+        key_segment(&backup.volume),
+        backup.id
+    )
+}
+
+/// Advances a running backup once its host has reported.
+pub(super) async fn await_host(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
+    let Some((task, host)) = &backup.task else { return Ok(()) };
+    let outcome = match super::outcome(context, task).await? {
+        Some(outcome) => outcome,
+        None if backup.file.is_none() && context.services.live.presence(host) == Presence::Offline => {
+            context
+                .store
+                .write_tasks(vec![TaskWrite::Cancel(task.clone())], Vec::new(), clock::now())
+                .await?;
+            Outcome::failed(format!("host {} went offline", backup.host))
+        }
+        None => return Ok(()),
+    };
+    let (digest, xattrs, failure) = (outcome.digest.clone(), outcome.xattrs, super::failure(outcome));
+    let finish = move |it: &mut BackupRecord| {
+        let was_running = it.state == BackupState::Running;
+        let received = it.file.as_ref().is_some_and(|it| Some(&it.content_digest) == digest.as_ref());
+        it.error = failure
+            .clone()
+            .or_else(|| (!received).then(|| "the server did not receive what the host sent".into()));
+        it.state = BackupState::Uploading;
+        it.xattrs = xattrs;
+        if it.error.is_some() {
+            it.state = BackupState::Failed;
+            it.file = None;
+            it.finished_at = Some(clock::now().0);
+        }
+        was_running
+    };
+    let changes = context.backups.changes.lock().await;
+    let Some(backup) = context.store.change_record(&backup.id, None, finish).await? else { return Ok(()) };
+    drop(changes);
+    if backup.state == BackupState::Failed {
+        let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
+        report_failure(context, &backup).await?;
+    }
+    notify_changed(context, &backup.project);
+    Ok(())
+}
+
+pub(super) async fn report_failure(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
+    let BackupRecord { project, volume, id, error, .. } = backup;
+    let reason = error.as_deref().unwrap_or_default();
+    let text = format!("Backup of {project}/{volume} failed: {reason}");
+    tracing::warn!(backup = id, "{text}");
+    let data = json!({ "project": project, "volume": volume, "backup": id, "reason": reason });
+    context.store.raise_event(Event { kind: EventKind::BackupFailed, text, data }, clock::now()).await?;
+    schedule::apply_retention(context, backup).await
+}
+
+/// Uploads, verifies or deletes a backup's file. After a failure it is tried again, with backoff.
+pub(super) async fn transfer(context: Context, backup: BackupRecord) {
+    let attempt = async {
+        let target = context.store.record::<TargetRecord>(&backup.target).await?;
+        let result = match backup.state {
+            BackupState::Deleting => delete_files(&context, &backup, target).await,
+            BackupState::Verifying => scan::verify(&context, &backup, target).await,
+            _ => upload(&context, &backup, target).await,
+        };
+        match result {
+            Ok(()) if backup.state == BackupState::Deleting => {
+                Ok(context.store.delete_record::<BackupRecord>(&backup.id, None).await.map(drop)?)
+            }
+            Ok(()) if backup.state == BackupState::Verifying => Ok(()),
+            Ok(()) => succeed(&context, &backup).await,
+            Err(error) => postpone(&context, &backup, error).await,
+        }
+    };
+    if let Err(error) = attempt.await {
+        tracing::warn!(backup = backup.id, "cannot update a backup: {}", error.detail());
+        tokio::time::sleep(RETRY.delay(0)).await;
+    }
+    notify_changed(&context, &backup.project);
+}
+
+async fn upload(
+    context: &Context,
+    backup: &BackupRecord,
+    target: Option<TargetRecord>,
+) -> Result<(), String> {
+    let file = backup.file.as_ref().ok_or("it has no file")?;
+    let stored = match remote(context, target, &backup.key)? {
+        None => transfer::read_local(context, backup).await.map_err(describe),
+        Some(object) => {
+            let written = object.write(&context.backups.directory.join(&backup.key)).await;
+            written.map_err(|error| format!("cannot upload to {}: {error}", backup.target))?;
+            object.read(None).await.map_err(describe)
+        }
+    };
+    let verified = async { transfer::verify(stored?, file).await }.await;
+    verified.map_err(|error| format!("cannot verify the copy at {}: {error}", backup.target))
+}
+
+async fn succeed(context: &Context, backup: &BackupRecord) -> Result<(), ApiError> {
+    let finish = |it: &mut BackupRecord| {
+        let was_uploading = it.state == BackupState::Uploading;
+        it.state = BackupState::Succeeded;
+        it.error = None;
+        it.finished_at = Some(clock::now().0);
+        was_uploading
+    };
+    let is_uploaded = backup.target != SERVER_TARGET
+        || matches!(context.blobs.backend().location(), BlobLocation::S3 { .. });
+    if context.store.change_record(&backup.id, None, finish).await?.is_some() && is_uploaded {
+        let _ = tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await;
+    }
+    schedule::apply_retention(context, backup).await
+}
+
+async fn postpone(context: &Context, backup: &BackupRecord, error: String) -> Result<(), ApiError> {
+    let state = backup.state;
+    let record_failure = move |it: &mut BackupRecord| {
+        it.retry_at = clock::now().after(RETRY.delay(it.failures)).0;
+        it.error = Some(error.clone());
+        it.failures = it.failures.saturating_add(1);
+        it.state == state
+    };
+    match context.store.change_record(&backup.id, None, record_failure).await? {
+        Some(backup) if backup.failures == 1 && state == BackupState::Uploading => {
+            report_failure(context, &backup).await
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn delete_files(
+    context: &Context,
+    backup: &BackupRecord,
+    target: Option<TargetRecord>,
+) -> Result<(), String> {
+    if backup.key.is_empty() {
+        return Ok(());
+    }
+    match tokio::fs::remove_file(context.backups.directory.join(&backup.key)).await {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.to_string()),
+        _ => {}
+    }
+    if backup.file.is_none() && backup.scanned_size.is_none() {
+        return Ok(());
+    }
+    match remote(context, target, &backup.key)? {
+        Some(object) => object.delete().await.map_err(describe),
+        None => Ok(()),
+    }
+}
+
+/// Cancels a backup if it is running, and schedules its files for deletion.
+pub(super) async fn delete(
+    context: &Context,
+    backup: &BackupRecord,
+    entry: AuditEntry,
+) -> Result<(), ApiError> {
+    let _changes = context.backups.changes.lock().await;
+    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    if let Some(restore) = restores.iter().find(|it| it.reads(&backup.id)) {
+        return Err(ApiError::conflict(format!("restore {} is using this backup", restore.id)));
+    }
+    if let Some((task, _)) = backup.task.as_ref().filter(|_| backup.state == BackupState::Running) {
+        context.store.write_tasks(vec![TaskWrite::Cancel(task.clone())], Vec::new(), clock::now()).await?;
+    }
+    let mark = |it: &mut BackupRecord| {
+        it.state = BackupState::Deleting;
+        it.error = None;
+        it.failures = 0;
+        it.retry_at = 0;
+        true
+    };
+    let entry = entry.with(Some(json!({ "location": backup.location })), None);
+    context.store.change_record(&backup.id, Some(entry), mark).await?;
+    notify_changed(context, &backup.project);
+    Ok(())
+}

@@ -1,0 +1,178 @@
+//! Routes for volumes, and the router of this feature.
+
+mod backups;
+mod targets;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use hosting_api::volumes::{Backup, BackupSchedule, HostVolume, Restore, VolumeList};
+use hosting_model::hosting::{ProjectSnapshot, VolumePlacement};
+use hosting_model::service::bind;
+use hosting_model::states::VolumeState;
+use hosting_store::ProjectWrite;
+use hosting_store::backups::{Filter, Record};
+use model::{Role, UnixMillis};
+use scheduler::Presence;
+use scheduler::restore::{REPLACED, RESTORING, base_name, services_of, users};
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Parameters, PathPart};
+use store::{Expected, StoreError};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
+use crate::Context;
+use crate::services::service_json;
+
+pub(crate) fn router() -> OpenApiRouter<Context> {
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(delete))
+        .routes(routes!(backups::list, backups::start))
+        .routes(routes!(backups::show, backups::delete))
+        .routes(routes!(backups::set_schedule, backups::delete_schedule))
+        .routes(routes!(backups::restores, backups::restore))
+        .routes(routes!(backups::show_restore))
+        .routes(routes!(targets::list))
+        .routes(routes!(targets::set, targets::delete))
+        .routes(routes!(targets::scan))
+        .routes(routes!(targets::export_key))
+}
+
+pub(super) async fn find<R: Record>(context: &Context, noun: &str, id: &str) -> Result<R, ApiError> {
+    context.store.record(id).await?.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
+}
+
+/// Like `find`, but treats a record outside the caller's scope as absent.
+async fn find_for<R: Record>(
+    context: &Context,
+    caller: &Caller,
+    noun: &str,
+    id: &str,
+) -> Result<R, ApiError> {
+    let found = context.store.record::<R>(id).await?.filter(|it| caller.can_access_project(it.project()));
+    found.ok_or_else(|| ApiError::not_found(format!("{noun} {id:?} not found")))
+}
+
+/// Returns a backup as the caller may see it: commands and their output require the operator role.
+fn backup_view(caller: &Caller, backup: &BackupRecord) -> Backup {
+    let mut view = backup.view();
+    crate::context::hide_task_output(&caller, &mut view.error);
+    caller.mask_command(&mut view.restore_command);
+    view
+}
+
+fn restore_view(caller: &Caller, restore: &RestoreRecord) -> Restore {
+    let mut view = restore.view();
+    crate::context::hide_task_output(&caller, &mut view.error);
+    view
+}
+
+fn schedule_view(caller: &Caller, schedule: &ScheduleRecord) -> BackupSchedule {
+    let mut view = schedule.view();
+    caller.mask_command(&mut view.options.dump_command);
+    caller.mask_command(&mut view.options.restore_command);
+    view
+}
+
+async fn load_projects(context: &Context) -> Result<Vec<ProjectSnapshot>, StoreError> {
+    let mut projects = Vec::new();
+    for project in context.store.projects().await? {
+        projects.extend(context.store.project(project.id.as_str()).await?);
+    }
+    Ok(projects)
+}
+
+fn state(world: &ProjectSnapshot, volume: &VolumePlacement) -> VolumeState {
+    let name = &volume.spec.name;
+    match () {
+        () if volume.pending_deletion => VolumeState::Deleting,
+        () if name.starts_with(RESTORING) => VolumeState::Restoring,
+        () if name.starts_with(REPLACED) => VolumeState::Replaced,
+        () if users(world, volume).next().is_some() || !services_of(world, name).is_empty() => {
+            VolumeState::InUse
+        }
+        () => VolumeState::Unused,
+    }
+}
+
+/// Lists volumes with their backup status.
+#[utoipa::path(get, path = "/volumes", operation_id = "list_volumes", tag = "services",
+    params(("project" = Option<String>, Query, description = "Filter by project.")),
+    responses((status = OK, description = "The volumes.", body = VolumeList)))]
+async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+    query: Parameters,
+) -> Result<Json<VolumeList>, ApiError> {
+    let projects = match query.only(&["project"])?.get("project") {
+        Some(name) => vec![super::project(&context, name).await?],
+        None => load_projects(&context).await?,
+    };
+    let (hosts, mut items) = (service_json::hosts(&context).await?, Vec::new());
+    for world in
+        projects.iter().filter(|it| !it.volumes.is_empty() && caller.can_access_project(&it.project.name))
+    {
+        let filter = Filter::Project(Some(world.project.name.clone()));
+        let backups: Vec<BackupRecord> = context.store.records(filter.clone()).await?;
+        let schedules: Vec<ScheduleRecord> = context.store.records(filter).await?;
+        for volume in world.volumes.iter().filter(|it| it.spec.name != bind::UPLOAD_VOLUME) {
+            let name = &volume.spec.name;
+            let mut volume_backups = backups
+                .iter()
+                .filter(|it| it.volume == *name && it.state != BackupState::Deleting)
+                .peekable();
+            items.push(HostVolume {
+                id: volume.id.to_string(),
+                project: world.project.name.clone(),
+                name: base_name(name).to_owned(),
+                docker_name: scheduler::desired::engine_volume_name(world, volume),
+                host: service_json::host_name(&hosts, &volume.host_id),
+                host_online: context.services.live.presence(&volume.host_id) == Presence::Online,
+                state: state(world, volume).into(),
+                services: services_of(world, name).into_iter().map(|(it, _)| it.name.clone()).collect(),
+                created_at: clock::rfc3339(volume.created_at),
+                schedule: schedules.iter().find(|it| it.volume == *name).map(|it| schedule_view(&caller, it)),
+                last_backup: volume_backups.peek().map(|it| backup_view(&caller, it)),
+                last_success_at: volume_backups
+                    .find(|it| it.state == BackupState::Succeeded)
+                    .map(|it| clock::rfc3339(UnixMillis(it.created_at))),
+            });
+        }
+    }
+    items.sort_by(|a, b| (&a.project, &a.name, &b.id).cmp(&(&b.project, &b.name, &a.id)));
+    Ok(Json(VolumeList { items }))
+}
+
+/// Deletes an unused or replaced volume with its data. Its backups are kept. Requires the admin role.
+#[utoipa::path(delete, path = "/volumes/{id}", operation_id = "delete_volume", tag = "services",
+    params(("id" = String, Path, description = "The volume's ID.")),
+    responses((status = NO_CONTENT, description = "Its host deletes it.")))]
+async fn delete(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    let projects = load_projects(&context).await?;
+    let found = projects
+        .iter()
+        .find_map(|world| Some((world, world.volumes.iter().find(|it| it.id.as_str() == id)?)));
+    let (world, volume) = found
+        .ok_or_else(|| ApiError::not_found(format!("volume {id:?} not found; see muster volumes list")))?;
+    if matches!(state(world, volume), VolumeState::InUse | VolumeState::Restoring) {
+        return Err(ApiError::conflict(
+            "the volume is in use; only an unused or replaced volume can be deleted",
+        ));
+    }
+    let entry = caller.entry("volume.delete", format!("volume/{}/{}", world.project.name, volume.spec.name));
+    let (expected, deletion) = (
+        Expected::OneOf(vec![world.project.version]),
+        ProjectWrite::MarkVolumeForDeletion(volume.id.clone()),
+    );
+    super::restore::write(&context, world, expected, vec![deletion], Some(entry)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

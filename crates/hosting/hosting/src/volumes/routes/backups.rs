@@ -1,0 +1,177 @@
+//! Routes for backups, their schedules, and restores.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use hosting_api::volumes::{
+    Backup, BackupList, BackupSchedule, NewBackup, NewRestore, Restore, RestoreList, SetBackupSchedule,
+};
+use hosting_store::backups::Filter;
+use model::Role;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, Parameters, PathPart};
+
+use super::{backup_view, find, find_for, restore_view};
+use crate::Context;
+use crate::context::scope::{may_place, require_confined};
+use crate::volumes::records::{BackupRecord, RestoreRecord, ScheduleRecord};
+use crate::volumes::{self, backup, notify_changed, schedule};
+
+fn of_project(query: &Parameters) -> Filter {
+    Filter::Project(query.get("project").map(str::to_owned))
+}
+
+/// Lists backups of volumes.
+#[utoipa::path(get, path = "/backups", operation_id = "list_backups", tag = "services",
+    params(("project" = Option<String>, Query, description = "Filter by project."),
+        ("volume" = Option<String>, Query, description = "Filter by volume name.")),
+    responses((status = OK, description = "The backups.", body = BackupList)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+    query: Parameters,
+) -> Result<Json<BackupList>, ApiError> {
+    let query = query.only(&["project", "volume"])?;
+    let mut backups: Vec<BackupRecord> = context.store.records(of_project(&query)).await?;
+    backups.retain(|it| {
+        caller.can_access_project(&it.project) && query.get("volume").is_none_or(|name| it.volume == name)
+    });
+    Ok(Json(BackupList { items: backups.iter().map(|it| backup_view(&caller, it)).collect() }))
+}
+
+/// Starts a backup of a volume. Requires the operator role.
+#[utoipa::path(post, path = "/backups", operation_id = "start_backup", tag = "services", request_body = NewBackup,
+    responses((status = CREATED, description = "The running backup.", body = Backup)))]
+pub(super) async fn start(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(request): Body<NewBackup>,
+) -> Result<(StatusCode, Json<Backup>), ApiError> {
+    caller.require(Role::Operator)?;
+    require_confined(&context.store, &caller, &request.project).await?;
+    let backup = backup::start(&context, request, caller.entry("backup.start", "volume"), false).await?;
+    Ok((StatusCode::CREATED, Json(backup.view())))
+}
+
+/// Shows a backup.
+#[utoipa::path(get, path = "/backups/{id}", operation_id = "show_backup", tag = "services",
+    params(("id" = String, Path, description = "The backup's ID.")),
+    responses((status = OK, description = "The backup.", body = Backup)))]
+pub(super) async fn show(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<Backup>, ApiError> {
+    Ok(Json(backup_view(&caller, &find_for(&context, &caller, "backup", &id).await?)))
+}
+
+/// Deletes a backup from its target, or cancels a running one. Requires the admin role.
+#[utoipa::path(delete, path = "/backups/{id}", operation_id = "delete_backup", tag = "services",
+    params(("id" = String, Path, description = "The backup's ID.")),
+    responses((status = NO_CONTENT, description = "It is being deleted.")))]
+pub(super) async fn delete(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    let found = find(&context, "backup", &id).await?;
+    backup::delete(&context, &found, caller.entry("backup.delete", format!("backup/{id}"))).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Sets a volume's backup schedule. Requires the operator role.
+#[utoipa::path(put, path = "/backup-schedules", operation_id = "set_backup_schedule", tag = "services",
+    request_body = SetBackupSchedule,
+    responses((status = OK, description = "The schedule.", body = BackupSchedule)))]
+pub(super) async fn set_schedule(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(set): Body<SetBackupSchedule>,
+) -> Result<Json<BackupSchedule>, ApiError> {
+    caller.require(Role::Operator)?;
+    require_confined(&context.store, &caller, &set.project).await?;
+    let entry = caller.entry("backup-schedule.set", format!("volume/{}/{}", set.project, set.volume));
+    Ok(Json(schedule::set(&context, set, entry).await?.view()))
+}
+
+/// Removes a volume's backup schedule. Its backups are kept. Requires the operator role.
+#[utoipa::path(delete, path = "/backup-schedules", operation_id = "delete_backup_schedule", tag = "services",
+    params(("project" = String, Query, description = "The project."),
+        ("volume" = String, Query, description = "The volume's name.")),
+    responses((status = NO_CONTENT, description = "Removed.")))]
+pub(super) async fn delete_schedule(
+    State(context): State<Context>,
+    caller: Caller,
+    query: Parameters,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Operator)?;
+    let query = query.only(&["project", "volume"])?;
+    let [project, volume] = ["project", "volume"].map(|name| query.get(name).unwrap_or_default());
+    let id = format!("{project}/{volume}");
+    let entry = caller.entry("backup-schedule.delete", format!("volume/{id}"));
+    if !context.store.delete_record::<ScheduleRecord>(&id, Some(entry)).await? {
+        return Err(ApiError::not_found(format!("volume {id:?} has no backup schedule")));
+    }
+    notify_changed(&context, project);
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Lists restores.
+#[utoipa::path(get, path = "/restores", operation_id = "list_restores", tag = "services",
+    params(("project" = Option<String>, Query, description = "Filter by project.")),
+    responses((status = OK, description = "The restores.", body = RestoreList)))]
+pub(super) async fn restores(
+    State(context): State<Context>,
+    caller: Caller,
+    query: Parameters,
+) -> Result<Json<RestoreList>, ApiError> {
+    let mut restores: Vec<RestoreRecord> =
+        context.store.records(of_project(&query.only(&["project"])?)).await?;
+    restores.retain(|it| caller.can_access_project(&it.project));
+    Ok(Json(RestoreList { items: restores.iter().map(|it| restore_view(&caller, it)).collect() }))
+}
+
+/// Restores backups into new volumes and switches their services to them. Requires the operator role.
+#[utoipa::path(post, path = "/restores", operation_id = "start_restore", tag = "services", request_body = NewRestore,
+    responses((status = CREATED, description = "The running restore, or the plan of a dry run.", body = Restore)))]
+pub(super) async fn restore(
+    State(context): State<Context>,
+    caller: Caller,
+    Body(request): Body<NewRestore>,
+) -> Result<(StatusCode, Json<Restore>), ApiError> {
+    caller.require(Role::Operator)?;
+    if caller.scope().is_some() {
+        check_restore(&context, &caller, &request).await?;
+    }
+    let restore =
+        volumes::restore::start(&context, request, caller.entry("restore.start", "project")).await?;
+    Ok((StatusCode::CREATED, Json(restore.view())))
+}
+
+/// Refuses a restore that reads or writes outside the caller's scope.
+async fn check_restore(context: &Context, caller: &Caller, request: &NewRestore) -> Result<(), ApiError> {
+    for id in &request.backups {
+        let backup: BackupRecord = find_for(context, caller, "backup", id).await?;
+        require_confined(&context.store, caller, request.project.as_ref().unwrap_or(&backup.project)).await?;
+    }
+    if let Some(name) = &request.host
+        && !context.store.host(name).await?.is_some_and(|host| may_place(caller, &host))
+    {
+        return Err(ApiError::not_found(format!("there is no host {name:.64} in your scope")));
+    }
+    Ok(())
+}
+
+/// Shows a restore.
+#[utoipa::path(get, path = "/restores/{id}", operation_id = "show_restore", tag = "services",
+    params(("id" = String, Path, description = "The restore's ID.")),
+    responses((status = OK, description = "The restore.", body = Restore)))]
+pub(super) async fn show_restore(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(id): PathPart,
+) -> Result<Json<Restore>, ApiError> {
+    Ok(Json(restore_view(&caller, &find_for(&context, &caller, "restore", &id).await?)))
+}

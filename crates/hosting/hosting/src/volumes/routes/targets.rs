@@ -1,0 +1,158 @@
+//! Routes for backup targets and the backup key.
+
+use age::secrecy::ExposeSecret;
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use hosting_api::volumes::{
+    BackupKey, BackupList, BackupTarget, BackupTargetList, SERVER_TARGET, SetBackupTarget,
+};
+use hosting_store::backups::{Filter, Record};
+use model::Role;
+use server_base::clock;
+use server_base::http::caller::Caller;
+use server_base::http::problem::ApiError;
+use server_base::http::request::{Body, PathPart};
+
+use super::find;
+use crate::Context;
+use crate::volumes::records::{BackupRecord, BackupState, ScheduleRecord};
+use crate::volumes::target::{TargetRecord, is_safe_name};
+use crate::volumes::{self, backup, identity, invalid};
+
+/// Lists backup targets.
+#[utoipa::path(get, path = "/backup-targets", operation_id = "list_backup_targets", tag = "services",
+    responses((status = OK, description = "The targets.", body = BackupTargetList)))]
+pub(super) async fn list(
+    State(context): State<Context>,
+    caller: Caller,
+) -> Result<Json<BackupTargetList>, ApiError> {
+    let location = backup::target_location(&context, SERVER_TARGET).await?;
+    let server = BackupTarget { name: SERVER_TARGET.to_owned(), location, ..BackupTarget::default() };
+    let others: Vec<TargetRecord> = context.store.records(Filter::Project(None)).await?;
+    // A scoped caller only needs the names, to choose a target.
+    let redact = |target: BackupTarget| match caller.scope() {
+        Some(_) => BackupTarget { name: target.name, ..BackupTarget::default() },
+        None => target,
+    };
+    Ok(Json(BackupTargetList {
+        items: [server].into_iter().chain(others.iter().rev().map(TargetRecord::view)).map(redact).collect(),
+    }))
+}
+
+/// Adds an S3 target or changes its settings, if a test object can be written and read. Requires the admin role.
+#[utoipa::path(put, path = "/backup-targets/{name}", operation_id = "set_backup_target", tag = "services",
+    request_body = SetBackupTarget, params(("name" = String, Path, description = "The target's name.")),
+    responses((status = OK, description = "The target.", body = BackupTarget)))]
+pub(super) async fn set(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+    Body(set): Body<SetBackupTarget>,
+) -> Result<Json<BackupTarget>, ApiError> {
+    caller.require(Role::Admin)?;
+    if name == SERVER_TARGET || !is_safe_name(&name) {
+        return Err(ApiError::parameter(
+            "name",
+            "a target's name has letters, digits, - _ and ., and is not \"server\"",
+        ));
+    }
+    let target = TargetRecord::new(&context, name.clone(), set)?;
+    target
+        .probe(&context)
+        .await
+        .map_err(|error| invalid("location", format!("cannot use {}: {error}", target.location)))?;
+    let changes = context.backups.changes.lock().await;
+    let before = context.store.record::<TargetRecord>(&name).await?;
+    if before.as_ref().is_some_and(|it| it.location != target.location) {
+        require_no_backups(&context, &name).await?;
+    }
+    let entry = caller.entry("backup-target.set", format!("backup-target/{name}"));
+    let entry =
+        entry.with(before.map(|it| serde_json::json!(it.view())), Some(serde_json::json!(target.view())));
+    context.store.put_record(target.clone(), Vec::new(), Some(entry), clock::now()).await?;
+    // The target works again, so its uploads need not wait out their backoff.
+    let waiting: Vec<BackupRecord> = context.store.records(Filter::Active).await?;
+    for backup in waiting.iter().filter(|it| it.target == name) {
+        let retry = |it: &mut BackupRecord| std::mem::take(&mut it.retry_at) != 0;
+        context.store.change_record(&backup.id, None, retry).await?;
+    }
+    drop(changes);
+    volumes::scan::scan_or_warn(&context, &name).await;
+    Ok(Json(target.view()))
+}
+
+/// Compares a target's files with the list of backups, and verifies those that differ. Requires the operator role.
+#[utoipa::path(post, path = "/backup-targets/{name}/scan", operation_id = "scan_backup_target", tag = "services",
+    params(("name" = String, Path, description = "The target's name.")),
+    responses((status = OK, description = "The backups that are being verified.", body = BackupList)))]
+pub(super) async fn scan(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<Json<BackupList>, ApiError> {
+    caller.require(Role::Operator)?;
+    if name != SERVER_TARGET {
+        find::<TargetRecord>(&context, "backup target", &name).await?;
+    }
+    let started = volumes::scan::scan(&context, &name).await?;
+    context.store.record_action(caller.entry("backup-target.scan", format!("backup-target/{name}"))).await?;
+    Ok(Json(BackupList { items: started.iter().map(BackupRecord::view).collect() }))
+}
+
+/// Removes a target that no backup or schedule uses. Requires the admin role.
+#[utoipa::path(delete, path = "/backup-targets/{name}", operation_id = "delete_backup_target", tag = "services",
+    params(("name" = String, Path, description = "The target's name.")),
+    responses((status = NO_CONTENT, description = "Removed.")))]
+pub(super) async fn delete(
+    State(context): State<Context>,
+    caller: Caller,
+    PathPart(name): PathPart,
+) -> Result<StatusCode, ApiError> {
+    caller.require(Role::Admin)?;
+    if name == SERVER_TARGET {
+        return Err(ApiError::conflict("the target \"server\" is built in"));
+    }
+    let _changes = context.backups.changes.lock().await;
+    find::<TargetRecord>(&context, "backup target", &name).await?;
+    require_no_backups(&context, &name).await?;
+    let schedules: Vec<ScheduleRecord> = context.store.records(Filter::Project(None)).await?;
+    if let Some(schedule) = schedules.iter().find(|it| it.options.target.as_ref() == Some(&name)) {
+        return Err(ApiError::conflict(format!(
+            "the schedule of {} uses {name}; change or remove it first",
+            schedule.id()
+        )));
+    }
+    let entry = caller.entry("backup-target.delete", format!("backup-target/{name}"));
+    context.store.delete_record::<TargetRecord>(&name, Some(entry)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn require_no_backups(context: &Context, name: &str) -> Result<(), ApiError> {
+    let backups: Vec<BackupRecord> = context.store.records(Filter::Project(None)).await?;
+    match backups.iter().find(|it| {
+        it.target == name
+            && (it.is_restorable() || matches!(it.state, BackupState::Running | BackupState::Verifying))
+    }) {
+        Some(backup) => {
+            Err(ApiError::conflict(format!("{name} holds backups, such as {}; delete them first", backup.id)))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the age identity that decrypts all volume backups. Requires the admin role.
+#[utoipa::path(post, path = "/backup-key/export", operation_id = "export_backup_key", tag = "services",
+    responses((status = OK, description = "The key.", body = BackupKey)))]
+pub(super) async fn export_key(
+    State(context): State<Context>,
+    caller: Caller,
+) -> Result<Json<BackupKey>, ApiError> {
+    caller.require(Role::Admin)?;
+    let identity = identity(&context).await?;
+    context.store.record_action(caller.entry("backup-key.export", "backup-key")).await?;
+    Ok(Json(BackupKey {
+        recipient: identity.to_public().to_string(),
+        identity: identity.to_string().expose_secret().to_owned(),
+    }))
+}

@@ -1,0 +1,117 @@
+//! Backup schedules. After downtime, one backup makes up for all that were missed.
+
+use hosting_api::volumes::{BackupRetention, NewBackup, SetBackupSchedule};
+use hosting_model::schedule::{InvalidSchedule, Schedule};
+use hosting_store::backups::{Filter, Record};
+use model::UnixMillis;
+use scheduler::Presence;
+use server_base::clock;
+use server_base::http::problem::ApiError;
+use store::{AuditEntry, RESTORED_AT};
+
+use super::records::{BackupRecord, BackupState, ScheduleRecord};
+use super::{backup, invalid, notify_changed, retention};
+use crate::Context;
+
+const DEFAULT_RETENTION: BackupRetention = BackupRetention { last: 7, daily: 0, weekly: 0, monthly: 0 };
+
+/// Adds or replaces a volume's schedule.
+pub(super) async fn set(
+    context: &Context,
+    set: SetBackupSchedule,
+    entry: AuditEntry,
+) -> Result<ScheduleRecord, ApiError> {
+    let schedule = Schedule::parse(&set.cron, set.time_zone.as_deref()).map_err(|error| {
+        invalid(
+            if matches!(error, InvalidSchedule::Expression(_)) { "cron" } else { "time_zone" },
+            error.to_string(),
+        )
+    })?;
+    schedule.next(entry.at).ok_or_else(|| invalid("cron", "the cron expression never matches"))?;
+    let retention = set.retention.unwrap_or(DEFAULT_RETENTION);
+    if retention == BackupRetention::default() {
+        return Err(invalid("retention", "the retention must keep at least one backup"));
+    }
+    let options = backup::resolve(set.options, Default::default())?;
+    let _changes = context.backups.changes.lock().await;
+    backup::target_location(context, options.target.as_deref().unwrap_or_default()).await?;
+    let world = super::project(context, &set.project).await?;
+    let volume = backup::find_volume(&world, &set.volume, options.mode)?.spec.name.clone();
+    if scheduler::restore::base_name(&volume) != volume
+        || backup::find_volume(&world, &volume, options.mode).is_err()
+    {
+        return Err(invalid(
+            "volume",
+            "a replaced volume, or one that is on several hosts, can be backed up only on demand",
+        ));
+    }
+    let time_zone = set.time_zone.unwrap_or_else(|| "UTC".to_owned());
+    let (project, checked_at, set_at) = (world.project.name, entry.at.0, entry.at.0);
+    let record =
+        ScheduleRecord { project, volume, cron: set.cron, time_zone, retention, options, checked_at, set_at };
+    let entry = entry.with(None, Some(serde_json::json!(record.view())));
+    context.store.put_record(record.clone(), Vec::new(), Some(entry), clock::now()).await?;
+    notify_changed(context, &record.project);
+    Ok(record)
+}
+
+/// Starts the backups that are due. One that cannot start is recorded and reported as failed.
+pub(super) async fn start_due(context: &Context) -> Result<(), ApiError> {
+    for record in context.store.records::<ScheduleRecord>(Filter::Project(None)).await? {
+        let now = clock::now();
+        if record.schedule().and_then(|it| it.due(UnixMillis(record.checked_at), now)).is_none() {
+            continue;
+        }
+        let object = format!("volume/{}", record.id());
+        let Some(world) = context.store.project(&record.project).await? else {
+            let entry = AuditEntry::of_system(now, "backup-schedule.delete", object);
+            context.store.delete_record::<ScheduleRecord>(&record.id(), Some(entry)).await?;
+            continue;
+        };
+        let mut copies = world.volumes.iter().filter(|it| it.spec.name == record.volume);
+        if copies.any(|it| context.services.live.presence(&it.host_id) == Presence::Awaited) {
+            continue;
+        }
+        let (id, entry) = (record.id(), AuditEntry::of_system(now, "backup.start", object));
+        let request = NewBackup { project: record.project, volume: record.volume, options: record.options };
+        if let Err(error) = backup::start(context, request.clone(), entry.clone(), true).await {
+            let (state, error, finished_at) =
+                (BackupState::Failed, Some(error.detail().to_owned()), Some(now.0));
+            let failed =
+                BackupRecord { state, error, finished_at, ..backup::record(&request, &entry, true)? };
+            context.store.put_record(failed.clone(), Vec::new(), None, now).await?;
+            backup::report_failure(context, &failed).await?;
+            notify_changed(context, &failed.project);
+        }
+        let check = move |it: &mut ScheduleRecord| {
+            it.checked_at = now.0;
+            true
+        };
+        context.store.change_record(&id, None, check).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the expired backups of the volume that `newest` belongs to.
+pub(super) async fn apply_retention(context: &Context, newest: &BackupRecord) -> Result<(), ApiError> {
+    let schedule =
+        context.store.record::<ScheduleRecord>(&format!("{}/{}", newest.project, newest.volume)).await?;
+    let Some(schedule) = schedule else { return Ok(()) };
+    let backups: Vec<BackupRecord> = context.store.records(Filter::Project(Some(schedule.project))).await?;
+    // A restored schedule may keep less than the lost one did, so it spares earlier backups until it is set again.
+    let restored_at = context.store.setting(RESTORED_AT).await?.and_then(|it| it.parse::<i64>().ok());
+    let since = restored_at.filter(|at| *at > schedule.set_at).unwrap_or(i64::MIN);
+    let backups: Vec<_> =
+        backups.iter().filter(|it| it.volume == schedule.volume && it.created_at >= since).collect();
+    for expired in retention::expired(&backups, schedule.retention) {
+        let entry = AuditEntry::of_system(clock::now(), "backup.expire", format!("backup/{}", expired.id));
+        if let Err(error) = backup::delete(context, expired, entry).await {
+            tracing::info!(
+                backup = expired.id,
+                "keeping an expired backup until the next one: {}",
+                error.detail()
+            );
+        }
+    }
+    Ok(())
+}

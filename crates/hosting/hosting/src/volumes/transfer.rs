@@ -1,0 +1,266 @@
+//! The endpoint where hosts upload and download backups. The server encrypts and decrypts them in transit, with bounded
+//! memory.
+
+use std::fs::{DirBuilder, File};
+use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::time::Duration;
+
+use age::x25519::{Identity, Recipient};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::put;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use host_proto::id::HostId;
+use host_proto::task::backup::{BACKUPS_PATH, OFFSET_HEADER};
+use hosting_store::backups::Filter;
+use model::TokenHash;
+use server_base::blobs::files::disk_error;
+use server_base::blobs::s3::{Chunks, describe};
+use server_base::http::problem::ApiError;
+use server_base::http::request::PathPart;
+use server_base::{clock, error_chain};
+use sha2::{Digest, Sha256};
+use tempfile::NamedTempFile;
+use tokio_util::io::{InspectReader, ReaderStream, StreamReader, SyncIoBridge};
+
+use super::manifest;
+use super::ranges::RangeReader;
+use super::records::{BackupFile, BackupRecord, BackupState, RestoreRecord};
+use super::target::{TargetRecord, remote};
+use crate::Context;
+
+/// The directory of files that are being received. No project has this name.
+pub(super) const INCOMING: &str = ".incoming";
+const CHUNK_SIZE: usize = 256 << 10;
+/// Timeout for a stalled upload. Hosts send data at least every 20 seconds.
+const STALL_TIMEOUT: Duration = Duration::from_secs(100);
+
+/// The routes that host agents call for backup data.
+pub fn backup_endpoint() -> Router<Context> {
+    Router::new()
+        .route(&format!("{BACKUPS_PATH}/{{id}}"), put(receive).patch(super::parts::receive).get(send))
+}
+
+pub(super) async fn authenticate_host(context: &Context, headers: &HeaderMap) -> Result<HostId, ApiError> {
+    let token = headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok()?.strip_prefix("Bearer "));
+    let hash = TokenHash::of(token.ok_or_else(ApiError::not_a_host)?);
+    Ok(context.store.host_of_token(hash, clock::now()).await?.ok_or_else(ApiError::not_a_host)?.host.id)
+}
+
+/// Returns the offset in a request's headers, or 0 if there is none.
+pub(super) fn offset(headers: &HeaderMap) -> Result<u64, ApiError> {
+    let offset = headers.get(OFFSET_HEADER).map_or(Some(0), |it| it.to_str().ok()?.parse().ok());
+    offset.ok_or_else(|| ApiError::malformed(format!("{OFFSET_HEADER} must be a number of bytes")))
+}
+
+/// Returns the backup with this ID if it is running on this host.
+pub(super) async fn running_backup(
+    context: &Context,
+    id: &str,
+    host: &HostId,
+) -> Result<BackupRecord, ApiError> {
+    let awaits = |it: &BackupRecord| {
+        it.state == BackupState::Running && it.task.as_ref().is_some_and(|it| it.1 == *host)
+    };
+    let backup = context.store.record(id).await?.filter(awaits);
+    backup.ok_or_else(|| ApiError::not_found("no such backup is running on this host"))
+}
+
+/// Receives a whole backup in one request.
+async fn receive(
+    State(context): State<Context>,
+    PathPart(id): PathPart,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, ApiError> {
+    let host = authenticate_host(&context, &headers).await?;
+    let chunks = stream::try_unfold(body.into_data_stream(), |mut body| async move {
+        let chunk =
+            tokio::time::timeout(STALL_TIMEOUT, body.next()).await.ok().and_then(|it| it.transpose().ok());
+        io::Result::Ok(chunk.ok_or(io::ErrorKind::ConnectionAborted)?.map(|chunk| (chunk, body)))
+    });
+    store(&context, &id, &host, chunks.boxed()).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+/// Encrypts a backup into its file and records the file.
+pub(super) async fn store(
+    context: &Context,
+    id: &str,
+    host: &HostId,
+    chunks: Chunks,
+) -> Result<(), ApiError> {
+    let backup = running_backup(context, id, host).await?;
+    let recipient = super::identity(context).await?.to_public();
+    let incoming = context.backups.directory.join(INCOMING);
+    let manifest = manifest::frame(&backup).map_err(|error| ApiError::internal(&error))?;
+    let encrypted = tokio::task::spawn_blocking(move || encrypt(&manifest, chunks, &recipient, &incoming));
+    let (temporary, file) =
+        encrypted.await.map_err(|error| ApiError::internal(&error))?.map_err(|error| match error.kind() {
+            io::ErrorKind::ConnectionAborted => ApiError::malformed("the transfer was interrupted"),
+            _ => disk_error(error),
+        })?;
+    // A backup that has ended in the meantime must not get a file, because nothing would delete it.
+    let _changes = context.backups.changes.lock().await;
+    running_backup(context, id, host).await?;
+    let path = context.backups.directory.join(&backup.key);
+    let moved = tokio::task::spawn_blocking(move || {
+        DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(&path))?;
+        temporary.persist(&path)?;
+        path.ancestors().skip(1).take(3).try_for_each(|directory| File::open(directory)?.sync_all())
+    });
+    moved.await.map_err(|error| ApiError::internal(&error))?.map_err(disk_error)?;
+    let record_file = move |it: &mut BackupRecord| {
+        it.file = Some(file.clone());
+        true
+    };
+    context.store.change_record(id, None, record_file).await?;
+    Ok(())
+}
+
+/// Hashes what is written through it.
+struct Hashing<W>(W, Sha256);
+
+impl<W: Write> Write for Hashing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes).inspect(|count| self.1.update(&bytes[..*count]))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+fn encrypt(
+    manifest: &[u8],
+    chunks: Chunks,
+    recipient: &Recipient,
+    directory: &Path,
+) -> io::Result<(NamedTempFile, BackupFile)> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let encryptor =
+        age::Encryptor::with_recipients(std::iter::once(recipient as _)).map_err(io::Error::other)?;
+    let mut output = encryptor.wrap_output(Hashing(NamedTempFile::new_in(directory)?, Sha256::new()))?;
+    output.write_all(manifest)?;
+    let mut content = Sha256::new();
+    let input =
+        SyncIoBridge::new(InspectReader::new(StreamReader::new(chunks), |bytes| content.update(bytes)));
+    io::copy(&mut io::BufReader::with_capacity(CHUNK_SIZE, input), &mut output)?;
+    let Hashing(file, digest) = output.finish()?;
+    file.as_file().sync_all()?;
+    let metadata = BackupFile {
+        content_digest: format!("sha256:{}", hex::encode(content.finalize())),
+        sha256: hex::encode(digest.finalize()),
+        size: file.as_file().metadata()?.len(),
+    };
+    Ok((file, metadata))
+}
+
+fn decrypt<R: Read>(input: R, identity: &Identity) -> io::Result<age::stream::StreamReader<R>> {
+    let decryptor = age::Decryptor::new(input).map_err(io::Error::other)?;
+    decryptor.decrypt(std::iter::once(identity as _)).map_err(io::Error::other)
+}
+
+/// Decrypts a whole file, which authenticates it. The outer error is a failed download, the inner one a bad file.
+pub(super) fn inspect(
+    chunks: Chunks,
+    identity: &Identity,
+) -> io::Result<io::Result<(BackupFile, Option<BackupRecord>)>> {
+    let (mut digest, mut size, mut interrupted) = (Sha256::new(), 0, None);
+    let chunks = chunks.inspect(|chunk| match chunk {
+        Ok(bytes) => {
+            digest.update(bytes);
+            size += bytes.len() as u64;
+        }
+        Err(error) => interrupted = Some(io::Error::other(error.to_string())),
+    });
+    let mut content = Hashing(io::sink(), Sha256::new());
+    let read = decrypt(SyncIoBridge::new(StreamReader::new(chunks)), identity)
+        .and_then(manifest::split)
+        .and_then(|(manifest, mut stream)| io::copy(&mut stream, &mut content).map(|_| manifest));
+    let content_digest = format!("sha256:{}", hex::encode(content.1.finalize()));
+    let file = BackupFile { content_digest, sha256: hex::encode(digest.finalize()), size };
+    interrupted.map_or(Ok(read.map(|manifest| (file, manifest))), Err)
+}
+
+/// The encrypted file on the server's disk.
+pub(super) async fn read_local(context: &Context, backup: &BackupRecord) -> io::Result<Chunks> {
+    let file = tokio::fs::File::open(context.backups.directory.join(&backup.key)).await?;
+    Ok(ReaderStream::with_capacity(file, CHUNK_SIZE).boxed())
+}
+
+/// Reads a file to its end, and compares it with what the server wrote.
+pub(super) async fn verify(mut chunks: Chunks, expected: &BackupFile) -> Result<(), String> {
+    let (mut digest, mut size) = (Sha256::new(), 0);
+    while size <= expected.size
+        && let Some(chunk) = chunks.try_next().await.map_err(describe)?
+    {
+        digest.update(&chunk);
+        size += chunk.len() as u64;
+    }
+    let matches = hex::encode(digest.finalize()) == expected.sha256;
+    matches.then_some(()).ok_or_else(|| format!("checksum mismatch after {size} of {} bytes", expected.size))
+}
+
+trait BackupSource: Read + Seek + Send {}
+
+impl<T: Read + Seek + Send> BackupSource for T {}
+
+/// Sends a backup to the host that is restoring it.
+async fn send(
+    State(context): State<Context>,
+    PathPart(id): PathPart,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let (host, offset) = (authenticate_host(&context, &headers).await?, offset(&headers)?);
+    let restores: Vec<RestoreRecord> = context.store.records(Filter::Active).await?;
+    let backup = context.store.record::<BackupRecord>(&id).await?;
+    let backup = backup.filter(|_| restores.iter().any(|it| it.host_id == host && it.reads(&id)));
+    let backup = backup.ok_or_else(|| ApiError::not_found("no restore on this host needs that backup"))?;
+    let unreadable = |error| ApiError::conflict(format!("cannot read {}: {error}", backup.location));
+    let target = context.store.record::<TargetRecord>(&backup.target).await?;
+    let size = backup.file.as_ref().ok_or_else(|| unreadable("it has no file".to_owned()))?.size;
+    let input: Box<dyn BackupSource> =
+        match tokio::fs::File::open(context.backups.directory.join(&backup.key)).await {
+            Ok(file) => Box::new(file.into_std().await),
+            Err(error) => match remote(&context, target, &backup.key).map_err(unreadable)? {
+                Some(object) => {
+                    Box::new(RangeReader::open(object, size).await.map_err(describe).map_err(unreadable)?)
+                }
+                None => return Err(unreadable(describe(error))),
+            },
+        };
+    let identity = super::identity(&context).await?;
+    let (sender, mut plaintext) = tokio::sync::mpsc::channel(2);
+    tokio::task::spawn_blocking(move || {
+        let forward = || {
+            let mut reader = decrypt(input, &identity)?;
+            manifest::skip_to(&mut reader, offset.min(size))?;
+            loop {
+                let mut chunk = Vec::with_capacity(CHUNK_SIZE);
+                (&mut reader).take(CHUNK_SIZE as u64).read_to_end(&mut chunk)?;
+                if chunk.is_empty() || sender.blocking_send(Ok(Bytes::from(chunk))).is_err() {
+                    return io::Result::Ok(());
+                }
+            }
+        };
+        if let Err(error) = forward() {
+            tracing::error!(error = %error_chain(&error), "cannot read backup {id}");
+            let _ = sender.blocking_send(Err(error));
+        }
+    });
+    // An error in the first chunk, which is all of a small backup, can still be reported in the response status.
+    let first = plaintext
+        .recv()
+        .await
+        .transpose()
+        .map_err(|error| unreadable(format!("corrupt or incomplete ({error})")))?;
+    let body = stream::iter(first.map(Ok)).chain(stream::poll_fn(move |cx| plaintext.poll_recv(cx)));
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, [(OFFSET_HEADER, offset.to_string())], Body::from_stream(body)).into_response())
+}

@@ -1,0 +1,68 @@
+//! Resolves the access rules that apply to each route. Hosts receive the result and do not handle inheritance.
+
+use std::collections::BTreeSet;
+
+use host_proto::desired::{AccessRules, HttpRoute};
+use hosting_model::hosting::ingress::{Claim, Rules, name_covers};
+
+/// Attaches to each route the rules for its name. A name that has rules but is served only by a wildcard gets copies of
+/// the wildcard's routes, so that a host without support for rules does not serve it through the wildcard.
+pub fn apply_rules(mut routes: Vec<HttpRoute>, rules: &[Rules]) -> Vec<HttpRoute> {
+    let names: BTreeSet<&str> = rules.iter().map(|it| it.name.as_str()).collect();
+    for name in names {
+        if !routes.iter().any(|it| it.domain.name == name) {
+            let mut copies: Vec<_> =
+                routes.iter().filter(|it| name_covers(&it.domain.name, name)).cloned().collect();
+            copies.iter_mut().for_each(|it| name.clone_into(&mut it.domain.name));
+            routes.extend(copies);
+        }
+    }
+    routes.iter_mut().for_each(|route| route.rules = effective(rules, &route.domain.name));
+    routes
+}
+
+/// The rules of a name for each path that has any, shortest path first. Each kind of rule comes from the longest prefix
+/// that sets it, and from the name before its wildcard.
+pub fn effective(rules: &[Rules], name: &str) -> Vec<AccessRules> {
+    let mut sets: Vec<_> = rules.iter().filter(|it| name_covers(&it.name, name)).collect();
+    sets.sort_by_key(|it| (&it.access.path, it.name == name));
+    let mut paths: Vec<_> = sets.iter().map(|it| &it.access.path).collect();
+    paths.dedup();
+    let rules_at = |path: &String| {
+        let ancestors = sets.iter().filter(|it| is_under(path, &it.access.path));
+        ancestors.fold(AccessRules::default(), |parent, it| match it.inherit {
+            true => inherit(parent, it.access.clone()),
+            false => it.access.clone(),
+        })
+    };
+    paths.into_iter().map(rules_at).collect()
+}
+
+fn inherit(mut parent: AccessRules, own: AccessRules) -> AccessRules {
+    parent.headers.extend(own.headers);
+    AccessRules {
+        path: own.path,
+        redirect: own.redirect.or(parent.redirect),
+        allow: if own.allow.is_empty() { parent.allow } else { own.allow },
+        users: if own.users.is_empty() { parent.users } else { own.users },
+        forward_auth: own.forward_auth.or(parent.forward_auth),
+        headers: parent.headers,
+    }
+}
+
+fn is_under(path: &str, prefix: &str) -> bool {
+    path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
+}
+
+/// Explains why the forward authentication of `access` would reject every request, if it would.
+pub fn forward_auth_problem(access: &AccessRules, claims: &[Claim<'_>], rules: &[Rules]) -> Option<String> {
+    let auth = access.forward_auth.as_ref()?;
+    let (name, target) = (&auth.name, &auth.target);
+    if !claims.iter().any(|it| name_covers(&it.domain.name, name) && is_under(target, &it.domain.path)) {
+        return Some(format!("requests get 503 until a domain serves {name}{target}"));
+    }
+    let own = effective(rules, name).into_iter().rfind(|it| is_under(target, &it.path))?;
+    (own.forward_auth.is_some() || !own.users.is_empty()).then(|| {
+        format!("requests get 503, because {name}{target} itself requires authentication; set --inherit false on its path")
+    })
+}

@@ -1,0 +1,131 @@
+//! Adoption lifecycle. The replicas' containers are created first, so that a missing image stops nothing. Then the
+//! original containers stop and the replicas start. The originals stay stopped if the deployment succeeds, and are
+//! restored once the project has nothing left to run.
+
+mod plan;
+
+use std::time::Duration;
+
+use host_proto::desired::Takeover;
+use host_proto::report::{ItemState, ReplicaState};
+use hosting_model::hosting::{Phase, ProjectSnapshot, Release};
+use hosting_model::service::MountSource;
+use model::UnixMillis;
+pub use plan::{Adopted, Request, plan};
+
+use crate::place::Refusal;
+use crate::step::Change;
+use crate::world::{HostView, Presence};
+
+/// Timeout for pulling the images and stopping the original containers.
+const STOP_DEADLINE: Duration = Duration::from_mins(30);
+
+/// The host's progress in stopping or restoring the original containers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Done,
+    Waiting,
+    Failed(String),
+}
+
+/// The original containers of an adoption that is in progress.
+pub(crate) fn pending(world: &ProjectSnapshot) -> Option<&Takeover> {
+    world.adoption.as_ref()?.pending.as_ref()
+}
+
+/// Returns what the host should do with the original containers; `None` leaves them unchanged.
+pub(crate) fn takeover(world: &ProjectSnapshot) -> Option<Takeover> {
+    let pending = pending(world)?;
+    let stop = world.services.iter().any(|it| world.desired(it).release.is_some());
+    let staying = || world.replicas.iter().filter(|it| it.is_active());
+    let created = staying().next().is_some()
+        && staying().all(|it| it.has_container() && it.state() != ReplicaState::Failed);
+    let started = !world.jobs.is_empty() || staying().any(|it| it.phase != Phase::Preparing);
+    let due = if stop { created || started } else { world.containers().next().is_none() };
+    due.then(|| Takeover { stop, ..pending.clone() })
+}
+
+fn view<'a>(world: &ProjectSnapshot, hosts: &'a [HostView]) -> Option<&'a HostView> {
+    hosts.iter().find(|view| world.adoption.as_ref().is_some_and(|it| it.host_id == view.host.id))
+}
+
+fn progress(takeover: &Takeover, stop: bool, view: &HostView) -> Progress {
+    if view.inventory.as_ref().and_then(|it| it.takeovers.get(&takeover.id)) == Some(&stop) {
+        return Progress::Done;
+    }
+    if view.inventory.is_none() {
+        return Progress::Failed(format!(
+            "the agent on {} does not support adoption; upgrade it",
+            view.host.name
+        ));
+    }
+    let mut failed =
+        view.items.iter().filter(|it| matches!(it.state, ItemState::Failed | ItemState::Refused));
+    let failed = failed.find(|item| takeover.containers.iter().any(|it| it.id == item.id));
+    let failed = failed.map(|it| format!("{}: {}", it.name, it.error.as_deref().unwrap_or("failed")));
+    let unreachable = view
+        .presence
+        .unknown_reason(&view.host.name, view.engine_down)
+        .filter(|_| view.presence != Presence::Awaited);
+    unreachable.or(failed).map_or(Progress::Waiting, Progress::Failed)
+}
+
+/// Whether the original containers have stopped, so that replicas can start.
+pub(crate) fn stopped(world: &ProjectSnapshot, hosts: &[HostView], now: UnixMillis) -> Progress {
+    let Some((takeover, view)) = pending(world).zip(view(world, hosts)) else { return Progress::Done };
+    let timed_out = world.deployment.as_ref().is_some_and(|it| now >= it.created_at.after(STOP_DEADLINE));
+    match progress(takeover, true, view) {
+        Progress::Waiting if timed_out => {
+            Progress::Failed("the Compose containers did not stop in time".to_owned())
+        }
+        Progress::Failed(reason) => Progress::Failed(format!("cannot stop the Compose containers: {reason}")),
+        other => other,
+    }
+}
+
+/// Returns the suffix for a rollback reason that describes the original containers; `None` while they are still being
+/// restored.
+pub(crate) fn restored(world: &ProjectSnapshot, hosts: &[HostView]) -> Option<String> {
+    let Some((takeover, view)) = pending(world).zip(view(world, hosts)) else { return Some(String::new()) };
+    let runs =
+        |id: &str| view.inventory.iter().flat_map(|it| &it.containers).any(|it| it.id == id && it.running);
+    match (progress(takeover, false, view), takeover.containers.iter().find(|it| it.running && !runs(&it.id)))
+    {
+        (Progress::Waiting, _) => None,
+        (Progress::Failed(reason), _) => {
+            Some(format!("; the Compose containers are not restored yet: {reason}"))
+        }
+        (Progress::Done, Some(down)) => Some(format!("; the Compose container {} is not running", down.name)),
+        (Progress::Done, None) => Some("; the Compose containers are as they were before".to_owned()),
+    }
+}
+
+/// Ends an adoption whose deployment has finished. A failed adoption is dropped once the containers are restored.
+pub(crate) fn end(world: &ProjectSnapshot, hosts: &[HostView]) -> Option<Change> {
+    let takeover = takeover(world).filter(|_| world.deployment.is_none())?;
+    let succeeded = world.services.iter().any(|it| it.current.is_some());
+    let restored = !takeover.stop
+        && view(world, hosts).is_some_and(|it| progress(&takeover, false, it) == Progress::Done);
+    (succeeded || restored).then_some(Change::EndAdoption { succeeded })
+}
+
+/// Everything starts on the adopted host, and a service that uses its directories in place stays there.
+pub(crate) fn refusal(
+    world: &ProjectSnapshot,
+    release: &Release,
+    host: &HostView,
+    hosts: &[HostView],
+) -> Option<Refusal> {
+    let adoption = world.adoption.as_ref().filter(|it| it.host_id != host.host.id)?;
+    let adopted_host =
+        view(world, hosts).map_or_else(|| adoption.host_id.to_string(), |it| it.host.name.clone());
+    if adoption.pending.is_some() {
+        return Some(Refusal::NotNamed { wanted: adopted_host });
+    }
+    release.spec.container.mounts.iter().find_map(|mount| match &mount.source {
+        MountSource::HostPath { path, .. } if adoption.contains(path) => {
+            Some(Refusal::VolumeElsewhere { volume: path.clone(), host: adopted_host.clone() })
+        }
+        _ => None,
+    })
+}

@@ -1,0 +1,259 @@
+//! Computes a host's desired state from stored data: the networks and volumes in use, files, replicas in every phase
+//! except removal, and the ports and DNS names that route to working replicas.
+
+pub(crate) mod names;
+mod replicas;
+mod routes;
+mod shared_networks;
+mod uploads;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host_proto::desired::{
+    DesiredRun, DesiredState, Dns, Egress, File, Gc, Mode, Network, Registry, RegistryAuth, Removals, Volume,
+    VolumeOrigin, VolumeState,
+};
+use host_proto::id::{FileId, NetworkId, ReplicaId, VolumeId};
+use host_proto::secret::Secret;
+use hosting_model::hosting::{
+    Host, HostMode, NetworkPlacement, Phase, ProjectSnapshot, Release, Replica, Service, VolumePlacement,
+};
+pub use routes::{route_of, routes_of};
+
+use crate::blocks::is_internal;
+use crate::world::IsolatedNetworks;
+
+/// DNS zone that only containers can resolve.
+pub const DOMAIN: &str = "internal";
+/// TTL of DNS answers, in seconds (R59).
+pub const TTL_S: u32 = 2;
+/// Removal budget for unused networks. It is large because removing a network loses no data, and a leftover subnet
+/// blocks the next project that is assigned it. The agent never removes a network that has containers.
+const MAX_NETWORK_REMOVALS: u32 = 1_024;
+
+/// Inputs for computing one host's desired state.
+#[derive(Debug, Clone)]
+pub struct HostWorld<'a> {
+    pub host: &'a Host,
+    /// The epoch that `generation` belongs to.
+    pub epoch: &'a str,
+    /// The generation of this state.
+    pub generation: u64,
+    /// Projects that have something on the host.
+    pub projects: &'a [ProjectSnapshot],
+    /// The files that their replicas mount.
+    pub files: &'a BTreeMap<FileId, FileContent>,
+    /// Credentials for registries.
+    pub registries: &'a [RegistryAuth],
+    /// Number of replicas on the host that the server does not know. They are removed once the host may remove
+    /// anything.
+    pub unknown: usize,
+}
+
+/// A file as it is sent to a host.
+#[derive(Debug, Clone)]
+pub struct FileContent {
+    /// SHA-256 of the content, in hexadecimal.
+    pub sha256: String,
+    /// Length in bytes.
+    pub size_bytes: u64,
+    /// The content in base64.
+    pub b64: Secret,
+    /// Whether it is a secret.
+    pub secret: bool,
+}
+
+/// Computes the desired state of a host, without its hashes.
+pub fn desired_state(world: &HostWorld<'_>) -> DesiredState {
+    let mut state = DesiredState::empty(world.epoch, world.generation);
+    state.adopt = world.host.adopting;
+    state.mode = match world.host.mode {
+        HostMode::Normal => Mode::Normal,
+        HostMode::Cordoned => Mode::Cordoned,
+        HostMode::Draining => Mode::Draining,
+        HostMode::Maintenance => Mode::Maintenance,
+    };
+    state.gc = Gc::default();
+    state.dns = Dns { domain: DOMAIN.to_owned(), ttl_s: TTL_S, ..Dns::default() };
+    let mut removals = Removals {
+        replicas: saturating_u32(world.unknown),
+        networks: MAX_NETWORK_REMOVALS,
+        ..Removals::default()
+    };
+    for project in world.projects {
+        add_project(world, project, &mut state, &mut removals);
+    }
+    for spec in &mut state.replicas {
+        replicas::join_other_projects(world.projects, world.host, spec);
+    }
+    shared_networks::merge(world.projects, &mut state);
+    // A volume that another project uses is released, not deleted.
+    let present: BTreeSet<String> = state
+        .volumes
+        .iter()
+        .filter(|it| it.state == VolumeState::Present)
+        .map(|it| it.name.clone())
+        .collect();
+    for volume in
+        state.volumes.iter_mut().filter(|it| it.state == VolumeState::Delete && present.contains(&it.name))
+    {
+        volume.origin = Some(VolumeOrigin::External);
+    }
+    state.removals = removals;
+    // Send a host only the credentials that its own images need.
+    let needs = |auth: &&RegistryAuth| state.replicas.iter().any(|spec| auth.is_for(spec.image.registry()));
+    let auth = world.registries.iter().filter(needs).cloned().collect();
+    state.registry = Registry { address: None, auth };
+    state.files.sort_by(|a, b| a.id.cmp(&b.id));
+    state.files.dedup_by(|a, b| a.id == b.id);
+    state
+}
+
+fn add_project(
+    world: &HostWorld<'_>,
+    project: &ProjectSnapshot,
+    state: &mut DesiredState,
+    removals: &mut Removals,
+) {
+    let local: Vec<_> = project.replicas.iter().filter(|it| it.host_id == world.host.id).collect();
+    let containers = || project.containers().filter(|it| it.host_id == world.host.id);
+    removals.replicas += saturating_u32(containers().filter(|it| it.phase == Phase::Removing).count());
+    let running: Vec<_> = local.iter().copied().filter(|it| it.phase != Phase::Removing).collect();
+    let used: BTreeSet<&NetworkId> =
+        containers().flat_map(|it| it.addresses.iter().map(|address| &address.network_id)).collect();
+    for place in project.networks.iter().filter(|it| it.host_id == world.host.id) {
+        if used.contains(&place.id) {
+            state.networks.push(network(project, place));
+        }
+    }
+    for place in project.volumes.iter().filter(|it| it.host_id == world.host.id) {
+        removals.volumes += u32::from(place.pending_deletion);
+        state.volumes.push(volume(project, place));
+    }
+    for replica in &running {
+        let Some(release) = project.release_of(replica) else { continue };
+        let Some(service) = project.services.iter().find(|it| it.id == replica.service_id) else { continue };
+        state.firewall.extend(crate::telemetry::server_rules(replica, release));
+        let mut built = replicas::replica(project, service, release, replica, world.host);
+        if world.host.mode == HostMode::Maintenance
+            && built.spec.desired == DesiredRun::Running
+            && crate::mobility::stops_now(project, service, replica)
+        {
+            built.spec.desired = DesiredRun::Stopped;
+        }
+        state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
+        state.replicas.push(built.spec);
+    }
+    let jobs = project.jobs.iter().filter(|it| it.replica.host_id == world.host.id && it.replica.is_active());
+    for built in jobs.filter_map(|it| replicas::job(project, it, world.host)) {
+        state.files.extend(built.files.iter().filter_map(|file| content(world, file)));
+        state.replicas.push(built.spec);
+    }
+    if project.adoption.as_ref().is_some_and(|it| it.host_id == world.host.id) {
+        state.takeovers.extend(crate::adoption::takeover(project));
+    }
+    routes::add(project, world.host, state, removals);
+    names::add(project, &running, &mut state.dns.records);
+    crate::stable::add(project, &world.host.id, &running, |it| Some(it.ip), &mut state.dns.service_addresses);
+}
+
+fn content(world: &HostWorld<'_>, wanted: &replicas::FileUse) -> Option<File> {
+    let content = world.files.get(&wanted.file)?;
+    Some(File {
+        id: wanted.id.clone(),
+        sha256: content.sha256.clone(),
+        size_bytes: content.size_bytes,
+        inline_b64: Some(content.b64.clone()),
+        mode: wanted.access.mode,
+        uid: wanted.access.uid,
+        gid: wanted.access.gid,
+        secret: content.secret,
+    })
+}
+
+fn network(project: &ProjectSnapshot, place: &NetworkPlacement) -> Network {
+    Network {
+        id: place.id.clone(),
+        name: network_name(&project.project.name, place),
+        bridge: bridge(place.engine_id()),
+        project_id: project.project.id.clone(),
+        project: project.project.name.clone(),
+        subnet: place.subnet.to_string(),
+        gateway: place.gateway(),
+        mtu: place.spec.mtu,
+        egress: if is_internal(project, place) { Egress::Deny } else { Egress::Allow },
+        trusted_interface: None,
+        internal_dns: true,
+    }
+}
+
+/// The engine's name for a network of a project.
+pub fn network_name(project: &str, place: &NetworkPlacement) -> String {
+    let own = || format!("muster-{project}-{}-{}", place.spec.name, id_suffix(place.id.as_str()));
+    place.spec.joined.as_ref().map_or_else(own, |it| it.name.clone())
+}
+
+/// Returns a replica's serialized size in a desired state.
+pub(crate) fn serialized_size(
+    project: &ProjectSnapshot,
+    service: &Service,
+    release: &Release,
+    replica: &Replica,
+    host: &Host,
+) -> usize {
+    let built = replicas::replica(project, service, release, replica, host);
+    serde_json::to_vec(&built.spec).map_or(0, |text| text.len())
+}
+
+/// Returns the networks in a state that have no external access.
+pub fn internal_networks(state: &DesiredState) -> IsolatedNetworks {
+    let internal = state.networks.iter().filter(|it| it.egress != Egress::Allow);
+    internal.map(|it| it.id.clone()).collect()
+}
+
+fn volume(project: &ProjectSnapshot, place: &VolumePlacement) -> Volume {
+    Volume {
+        id: place.id.clone(),
+        name: engine_volume_name(project, place),
+        origin: place.spec.engine_name.as_ref().map(|(origin, _)| *origin),
+        uploads: uploads::volume_uploads(project, place),
+        driver: place.spec.driver.clone().unwrap_or_else(|| "local".to_owned()),
+        options: place.spec.options.clone(),
+        state: if place.pending_deletion { VolumeState::Delete } else { VolumeState::Present },
+        delete_confirmation: place.pending_deletion.then(|| place.id.to_string()),
+        owner_service_id: None,
+    }
+}
+
+/// The name that a volume has in the engine.
+pub fn engine_volume_name(project: &ProjectSnapshot, place: &VolumePlacement) -> String {
+    match &place.spec.engine_name {
+        Some((_, name)) => name.clone(),
+        None => volume_name(&project.project.name, &place.spec.name, &place.id),
+    }
+}
+
+/// The engine's name for a volume of a project.
+pub(crate) fn volume_name(project: &str, volume: &str, id: &VolumeId) -> String {
+    format!("muster-{project}-{volume}-{}", id_suffix(id.as_str()))
+}
+
+/// Returns a network's interface name: at most 15 bytes, with a prefix that the firewall recognises.
+pub fn bridge(id: &NetworkId) -> String {
+    format!("mst{}", &crate::hash::spec_hash(id.as_str(), [])[..10])
+}
+
+/// Returns the end of an ID in lower case, which is enough to distinguish objects with the same name.
+pub(crate) fn id_suffix(id: &str) -> String {
+    let from = id.len().saturating_sub(6);
+    id.get(from..).unwrap_or(id).to_ascii_lowercase()
+}
+
+/// The name of a replica's container.
+pub fn container_name(project: &str, service: &str, number: u32, id: &ReplicaId) -> String {
+    format!("{project}-{service}-{number}-{}", id_suffix(id.as_str()))
+}
+
+fn saturating_u32(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}

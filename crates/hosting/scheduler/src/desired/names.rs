@@ -1,0 +1,71 @@
+//! A project's DNS names on a host: `web`, `web-1`, aliases, and Docker Compose's `shop-web-1` and `web.shop_default`.
+//! They resolve to the working replicas or, if there are none, to the existing ones, so that starting replicas can be
+//! found by name.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use host_proto::desired::{DnsPolicy, DnsRecord, DnsValue, RecordType};
+use host_proto::id::NetworkId;
+use hosting_model::hosting::{Address, Phase, ProjectSnapshot, Replica};
+
+use crate::readiness::takes_traffic;
+
+pub(super) fn add(project: &ProjectSnapshot, running: &[&Replica], records: &mut Vec<DnsRecord>) {
+    add_with(project, running, |it| Some((it.ip, it.network_id.clone())), records);
+}
+
+/// Adds DNS records. `answer` maps an address to the IP to return and the local network that may query it, if any.
+pub(crate) fn add_with(
+    project: &ProjectSnapshot,
+    running: &[&Replica],
+    answer: impl Fn(&Address) -> Option<(Ipv4Addr, NetworkId)>,
+    records: &mut Vec<DnsRecord>,
+) {
+    let mut names: BTreeMap<(String, bool), Vec<DnsValue>> = BTreeMap::new();
+    for service in &project.services {
+        let all: Vec<&Replica> = running.iter().copied().filter(|it| it.service_id == service.id).collect();
+        for replica in dns_targets(&all) {
+            let aliases = project.release_of(replica).map_or(&[][..], |it| &it.spec.container.networks);
+            for address in &replica.addresses {
+                let place = project.networks.iter().find(|it| it.id == address.network_id);
+                let Some((place, (ip, network_id))) = place.zip(answer(address)) else { continue };
+                let value = DnsValue { ip: ip.into(), network_id, host_id: Some(replica.host_id.clone()) };
+                let extra_names = aliases.iter().find(|it| it.network == place.spec.name);
+                let extra_names = extra_names.map_or(&[][..], |it| &it.aliases).iter().cloned();
+                let numbered = format!("{}-{}", service.name, replica.number);
+                let container = format!("{}-{numbered}", project.project.name);
+                let network = place.global_name(&project.project);
+                let mut base_names: BTreeMap<String, bool> =
+                    extra_names.chain([service.name.clone()]).map(|it| (it, false)).collect();
+                base_names.entry(container).or_insert(true);
+                let qualified: Vec<_> =
+                    base_names.keys().map(|it| (format!("{it}.{network}"), true)).collect();
+                for name in base_names.into_iter().chain(qualified).chain([(numbered, false)]) {
+                    names.entry(name).or_default().push(value.clone());
+                }
+            }
+        }
+    }
+    records.extend(names.into_iter().map(|((name, forward_only), values)| DnsRecord {
+        project_id: project.project.id.clone(),
+        name,
+        kind: RecordType::A,
+        values,
+        policy: DnsPolicy::Shuffle,
+        forward_only,
+    }));
+}
+
+/// Returns the replicas that DNS names resolve to.
+pub(crate) fn dns_targets<'a>(all: &[&'a Replica]) -> Vec<&'a Replica> {
+    let ready: Vec<&Replica> = all.iter().copied().filter(|it| takes_traffic(it)).collect();
+    if !ready.is_empty() {
+        return ready;
+    }
+    let serving: Vec<&Replica> = all.iter().copied().filter(|it| it.phase == Phase::Serving).collect();
+    if !serving.is_empty() {
+        return serving;
+    }
+    all.iter().copied().filter(|it| it.phase == Phase::Starting).collect()
+}

@@ -1,0 +1,120 @@
+//! Timers for unresponsive hosts: when their replicas leave routes and DNS (OFF-1), when they are started elsewhere
+//! (OFF-2), and when so many hosts are silent that the server suspects its own network and waits (OFF-5).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use host_proto::Moment;
+use host_proto::id::HostId;
+pub use hosting_model::states::OutageStage as Stage;
+
+/// A hold lasts this many failover delays once at least one host responds.
+const HOLD_DELAYS: u32 = 5;
+
+/// How long a host may be silent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Timers {
+    /// Silence after which a host is offline.
+    pub offline_after: Duration,
+    /// Time offline after which its stateless replicas are started elsewhere.
+    pub failover_after: Duration,
+}
+
+impl Default for Timers {
+    fn default() -> Self {
+        Self { offline_after: Duration::from_secs(60), failover_after: Duration::from_secs(120) }
+    }
+}
+
+/// An unresponsive host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Outage {
+    pub stage: Stage,
+    /// When its replicas will be started elsewhere, while that timer runs.
+    pub failover_at: Option<Moment>,
+}
+
+/// Tracks unresponsive hosts.
+#[derive(Debug, Clone, Default)]
+pub struct Monitor {
+    timers: Timers,
+    outages: BTreeMap<HostId, Outage>,
+    held_until: Option<Moment>,
+    /// Earliest start of any timer: the server's start (OFF-4), or the last moment of a hold.
+    floor: Moment,
+}
+
+impl Monitor {
+    /// A monitor for a server that started at `now`.
+    pub fn new(timers: Timers, now: Moment) -> Self {
+        Self { timers, floor: now, ..Self::default() }
+    }
+
+    /// Marks a host as failed over until it responds again.
+    pub fn fail_over(&mut self, host: HostId) {
+        self.outages.insert(host, Outage { stage: Stage::FailedOver, failover_at: None });
+    }
+
+    /// The unresponsive hosts.
+    pub const fn outages(&self) -> &BTreeMap<HostId, Outage> {
+        &self.outages
+    }
+
+    /// The stage of a host; `None` if it responds.
+    pub fn stage(&self, host: &HostId) -> Option<Stage> {
+        self.outages.get(host).map(|it| it.stage)
+    }
+
+    /// Whether routes and DNS may point to a host.
+    pub fn is_reachable(&self, host: &HostId) -> bool {
+        !matches!(self.stage(host), Some(Stage::Offline | Stage::FailedOver))
+    }
+
+    /// Whether a host's stateless replicas run elsewhere.
+    pub fn is_failed_over(&self, host: &HostId) -> bool {
+        self.stage(host) == Some(Stage::FailedOver)
+    }
+
+    /// When the hold on rescheduling expires, if there is one.
+    pub const fn held_until(&self) -> Option<Moment> {
+        self.held_until
+    }
+
+    /// Advances the timers. `silent` maps unresponsive hosts to the time of their last activity, and `responsive`
+    /// counts the others.
+    pub fn tick(&mut self, now: Moment, silent: &BTreeMap<HostId, Moment>, responsive: usize) {
+        let Timers { offline_after, failover_after } = self.timers;
+        let suspects = silent.iter().filter(|(host, _)| !self.is_failed_over(host));
+        let overdue = suspects.clone().any(|(_, since)| now >= self.floor.max(*since) + offline_after);
+        let holds = (overdue || self.held_until.is_some()) && is_mass_silence(suspects.count(), responsive);
+        // If no host responds, elapsed time proves nothing, so the hold is extended.
+        let running = self.held_until.filter(|_| responsive > 0);
+        self.held_until = holds.then(|| running.unwrap_or(now + failover_after * HOLD_DELAYS));
+        let expired = self.held_until.take_if(|until| now >= *until).is_some();
+        if holds {
+            self.floor = now;
+        }
+        let outage = |(host, since): (&HostId, &Moment)| {
+            let offline_at = self.floor.max(*since) + offline_after;
+            let failover_at = offline_at + failover_after;
+            let stage = match self.stage(host) {
+                Some(Stage::FailedOver) => Stage::FailedOver,
+                _ if expired && now >= *since + offline_after + failover_after => Stage::FailedOver,
+                _ if now >= failover_at => Stage::FailedOver,
+                // A host that was offline before a hold does not return to the routes.
+                Some(Stage::Offline) => Stage::Offline,
+                _ if holds => Stage::Held,
+                _ if now >= offline_at => Stage::Offline,
+                _ => Stage::Silent,
+            };
+            let counts_down = !holds && stage != Stage::FailedOver;
+            (host.clone(), Outage { stage, failover_at: counts_down.then_some(failover_at) })
+        };
+        self.outages = silent.iter().map(outage).collect();
+    }
+}
+
+/// At least three hosts and over a third of all, or two that are the majority (R82).
+const fn is_mass_silence(silent: usize, responsive: usize) -> bool {
+    (silent >= 3 && silent * 2 > responsive) || (silent == 2 && responsive < 2)
+}

@@ -1,0 +1,206 @@
+//! The mesh topology: which hosts are peers, and by which subnet each network segment is reached.
+//!
+//! New subnets are unique across hosts. A subnet that is fixed in a Compose file, or that an earlier version gave to
+//! several hosts, gets a unique alias instead. Its host translates between the two, so no container is renumbered.
+
+mod state;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use host_proto::id::{HostId, NetworkId, ProjectId};
+use host_proto::mesh::{MAX_MTU, MIN_MTU, PORT};
+use hosting_model::hosting::{Address, MeshHost, ProjectSnapshot, Replica, Segment, Subnet};
+
+use crate::blocks::{FleetSubnets, HostSubnets};
+
+const MAX_ENDPOINTS: usize = 8;
+
+/// The mesh's view of all hosts and networks.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Topology {
+    members: BTreeMap<HostId, Member>,
+    segments: BTreeMap<NetworkId, Segment>,
+    /// The segments that other hosts can reach, and by which subnet.
+    routed: BTreeMap<NetworkId, Subnet>,
+    subnets: Arc<FleetSubnets>,
+}
+
+/// A host whose agent supports the mesh.
+#[derive(Debug, PartialEq, Eq)]
+struct Member {
+    public_key: String,
+    address: Ipv4Addr,
+    mtu: u16,
+    endpoint: Option<SocketAddr>,
+    observed_ip: Option<IpAddr>,
+    own_ips: Vec<IpAddr>,
+}
+
+impl Member {
+    fn of(MeshHost { host, observed_ip, settings, .. }: &MeshHost) -> Option<Self> {
+        let detected = host.facts.wg.as_ref().filter(|it| it.mode != "none")?.mtu;
+        let mut own_ips = [host.facts.public_ips.as_slice(), &host.facts.private_ips].concat();
+        own_ips.sort_by_key(IpAddr::is_ipv6);
+        Some(Self {
+            public_key: host.wg_public_key.clone(),
+            address: host.mesh_ip,
+            mtu: settings.mtu.or(detected).unwrap_or(MAX_MTU).clamp(MIN_MTU, MAX_MTU),
+            endpoint: settings.endpoint,
+            observed_ip: observed_ip.filter(|it| !it.is_loopback()),
+            own_ips,
+        })
+    }
+
+    /// Where `from` may reach this host, best first.
+    fn endpoints(&self, from: &Self) -> Vec<SocketAddr> {
+        // Hosts that the server sees at one address are behind the same NAT or proxy.
+        let observed = self.observed_ip.filter(|it| Some(*it) != from.observed_ip);
+        let ips = observed.iter().chain(&self.own_ips).filter(|it| !from.own_ips.contains(it));
+        let mut seen = BTreeSet::new();
+        let all = self.endpoint.into_iter().chain(ips.map(|ip| SocketAddr::new(*ip, PORT)));
+        all.filter(|it| seen.insert(*it)).take(MAX_ENDPOINTS).collect()
+    }
+}
+
+impl Topology {
+    /// Builds the topology. The aliases that it allocates from `pool` are returned, and must be stored before it is
+    /// used. `foreign` are subnets that hosts use for something else.
+    pub fn build(
+        hosts: Vec<MeshHost>,
+        pool: Subnet,
+        mesh_range: Subnet,
+        foreign: Vec<Subnet>,
+    ) -> (Self, Vec<(NetworkId, Subnet)>) {
+        let members: BTreeMap<_, _> =
+            hosts.iter().filter_map(|it| Some((it.host.id.clone(), Member::of(it)?))).collect();
+        let mut segments: Vec<Segment> = hosts.into_iter().flat_map(|it| it.segments).collect();
+        let ambiguous = ambiguous(&segments, mesh_range);
+        let mut blocks = HostSubnets::new(pool);
+        let allocated =
+            segments.iter().flat_map(|it| it.alias.into_iter().chain([it.network.subnet])).collect();
+        blocks.fleet =
+            Arc::new(FleetSubnets { allocated, foreign, mesh_range: Some(mesh_range), routed: Vec::new() });
+        // Projects that share a network on a host each have a segment for it, and all need the same alias.
+        let bridge = |it: &Segment| (it.network.host_id.clone(), it.network.subnet);
+        let mut aliases: BTreeMap<_, _> =
+            segments.iter().filter_map(|it| Some((bridge(it), it.alias?))).collect();
+        let fixed: BTreeSet<_> =
+            segments.iter().filter(|it| it.network.spec.subnet.is_some()).map(bridge).collect();
+        let (mut new, mut routed) = (Vec::new(), BTreeMap::new());
+        for segment in
+            segments.iter_mut().filter(|it| members.len() > 1 && members.contains_key(&it.network.host_id))
+        {
+            let (key, id, subnet) = (bridge(segment), segment.network.id.clone(), segment.network.subnet);
+            let is_unique =
+                pool.contains(subnet.base) && !ambiguous.contains(&subnet) && !fixed.contains(&key);
+            if !is_unique && !aliases.contains_key(&key) {
+                let Some(alias) = blocks.next() else { continue };
+                Arc::make_mut(&mut blocks.fleet).allocated.push(alias);
+                aliases.insert(key.clone(), alias);
+            }
+            if segment.alias.is_none() {
+                segment.alias = aliases.get(&key).copied();
+                new.extend(segment.alias.map(|alias| (id.clone(), alias)));
+            }
+            routed.insert(id, segment.alias.unwrap_or(subnet));
+        }
+        if members.len() > 1 {
+            Arc::make_mut(&mut blocks.fleet).routed = routed.values().copied().chain([mesh_range]).collect();
+        }
+        let segments = segments.into_iter().map(|it| (it.network.id.clone(), it)).collect();
+        (Self { members, segments, routed, subnets: blocks.fleet }, new)
+    }
+
+    /// The hosts whose agents support the mesh.
+    pub fn members(&self) -> impl ExactSizeIterator<Item = &HostId> {
+        self.members.keys()
+    }
+
+    /// Whether a host's agent supports the mesh.
+    pub fn is_member(&self, host: &HostId) -> bool {
+        self.members.contains_key(host)
+    }
+
+    /// The tunnel MTU: the smallest of any host, so that no tunnel depends on path MTU discovery.
+    pub fn mtu(&self) -> u16 {
+        self.members.values().map(|it| it.mtu).min().unwrap_or(MAX_MTU)
+    }
+
+    /// Returns the subnets that new ones must avoid.
+    pub fn subnets(&self) -> Arc<FleetSubnets> {
+        self.subnets.clone()
+    }
+
+    /// The subnet by which other hosts reach a segment.
+    pub fn routed_subnet(&self, segment: &NetworkId) -> Option<Subnet> {
+        self.routed.get(segment).copied()
+    }
+
+    /// Whether a member's segment is not routed, although there are peers, because the pool is exhausted.
+    pub fn lacks_alias(&self, segment: &NetworkId) -> bool {
+        let is_meshed = |it: &Segment| self.members.len() > 1 && self.is_member(&it.network.host_id);
+        !self.routed.contains_key(segment) && self.segments.get(segment).is_some_and(is_meshed)
+    }
+
+    /// The address at which a process on host `from` reaches a replica; `None` if there is no path.
+    pub fn replica_ip(&self, from: &HostId, replica: &Replica) -> Option<Ipv4Addr> {
+        let address = replica.addresses.first()?;
+        if replica.host_id == *from {
+            return Some(address.ip);
+        }
+        self.mesh_ip(address).filter(|_| self.is_member(from))
+    }
+
+    /// An alias keeps the last byte of the address.
+    fn mesh_ip(&self, address: &Address) -> Option<Ipv4Addr> {
+        let subnet = self.routed_subnet(&address.network_id)?;
+        let aliased = Ipv4Addr::from(subnet.first() | u32::from(address.ip.octets()[3]));
+        Some(if subnet.contains(address.ip) { address.ip } else { aliased })
+    }
+
+    /// Whether this has all of a project's segments under their current names.
+    pub fn is_current(&self, project: &ProjectSnapshot) -> bool {
+        project.networks.iter().all(|place| {
+            self.segments.get(&place.id).is_some_and(|it| it.name == place.global_name(&project.project))
+        })
+    }
+
+    /// The hosts that resolve a project's names through the mesh.
+    pub fn hosts_sharing_with(&self, project: &ProjectId) -> BTreeSet<&HostId> {
+        let hosts: BTreeSet<_> =
+            self.connected(|it| it.network.project_id == *project).map(|it| &it.network.host_id).collect();
+        if hosts.len() > 1 { hosts } else { BTreeSet::new() }
+    }
+
+    /// The projects whose names a host resolves.
+    pub fn projects_sharing_with(&self, host: &HostId) -> BTreeSet<&ProjectId> {
+        self.connected(|it| it.network.host_id == *host).map(|it| &it.network.project_id).collect()
+    }
+
+    /// Returns the routed segments that share a network with a selected one.
+    fn connected(&self, select: impl Fn(&Segment) -> bool) -> impl Iterator<Item = &Segment> {
+        let names: BTreeSet<_> = self.routes().filter(|(it, _)| select(it)).map(|(it, _)| &it.name).collect();
+        self.routes().map(|(it, _)| it).filter(move |it| names.contains(&it.name))
+    }
+
+    fn routes(&self) -> impl Iterator<Item = (&Segment, Subnet)> {
+        self.routed.iter().filter_map(|(id, subnet)| Some((self.segments.get(id)?, *subnet)))
+    }
+}
+
+/// The subnets that overlap one on another host, or the mesh range.
+fn ambiguous(segments: &[Segment], mesh_range: Subnet) -> BTreeSet<Subnet> {
+    let bridges = segments.iter().map(|it| (it.network.subnet, Some(&it.network.host_id)));
+    // In this order, a subnet comes right before those that it contains.
+    let sorted: BTreeSet<_> = bridges.chain([(mesh_range, None)]).collect();
+    let (mut found, mut outer) = (BTreeSet::new(), None::<Subnet>);
+    for (subnet, _) in sorted {
+        match outer {
+            Some(outer) if outer.overlaps(subnet) => found.extend([outer, subnet]),
+            _ => outer = Some(subnet),
+        }
+    }
+    found
+}

@@ -1,0 +1,196 @@
+//! Evaluates a replica's readiness from its host's reports over time: pending, ready, or failed with an actionable
+//! reason.
+
+use host_proto::report::{HealthState, ReplicaReport, ReplicaState};
+use hosting_model::hosting::{Phase, Release, Replica};
+use model::UnixMillis;
+
+/// A replica without a health check is ready after running this long, which excludes one that exits immediately.
+pub const SETTLE_MS: u64 = 3_000;
+/// Uptime that an update without a health check needs on one replica before the previous release is given up.
+pub const PROBATION_MS: u64 = 10_000;
+/// How long a container may fail to be created or started before it counts as failed. Some errors are transient.
+pub const GIVE_UP_MS: u64 = 8_000;
+/// Number of restarts during startup that counts as a failure.
+pub const MAX_STARTUP_RESTARTS: u64 = 3;
+/// Minimum default deadline for a new replica.
+pub const MIN_DEADLINE_MS: u64 = 60_000;
+
+/// Pulling an image may take this long unless the service sets a deadline.
+pub const PULL_MS: u64 = 600_000;
+/// A one-shot service may run this long unless it sets a deadline.
+pub const ONE_SHOT_MS: u64 = 3_600_000;
+
+/// The readiness of a replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// Not known yet.
+    Pending {
+        /// Latest time at which to check again.
+        recheck_at: UnixMillis,
+    },
+    /// The replica is ready.
+    Ready,
+    /// The replica has failed, for this reason.
+    Failed(String),
+}
+
+/// Returns the time allowed for a new replica of a release to become ready.
+pub fn deadline_ms(release: &Release) -> u64 {
+    release.spec.update.deadline_ms.unwrap_or_else(|| {
+        if release.spec.one_shot {
+            return ONE_SHOT_MS;
+        }
+        let check = release
+            .spec
+            .container
+            .health
+            .as_ref()
+            .map_or(0, hosting_model::service::Health::startup_timeout_ms);
+
+        check.saturating_add(30_000).max(MIN_DEADLINE_MS)
+    })
+}
+
+/// Evaluates a replica that is starting.
+pub fn evaluate(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
+    judge_with_uptime(replica, release, SETTLE_MS, now)
+}
+
+/// Like [`judge`], but a replica without a health check must have been running for `uptime_ms`.
+pub fn judge_with_uptime(replica: &Replica, release: &Release, uptime_ms: u64, now: UnixMillis) -> Verdict {
+    let deadline = add_ms(replica.phase_since, deadline_ms(release));
+    let Some(report) = &replica.report else {
+        return pending_until(deadline, now, || "its host did not report that it started".to_owned());
+    };
+    let since = replica.reported_since.unwrap_or(replica.phase_since);
+    // The default deadline is for starting. A large image must not use it up.
+    let deadline = match release.spec.update.deadline_ms {
+        None if replica.has_container() => {
+            add_ms(since.max(replica.phase_since), deadline_ms(release)).min(add_ms(deadline, PULL_MS))
+        }
+        None if report.state == ReplicaState::Creating => add_ms(replica.phase_since, PULL_MS),
+        _ => deadline,
+    };
+    match report.state {
+        ReplicaState::Exited if replica.is_completed(release) && release.spec.update.replaces_running => {
+            let reason = "it exited with code 0, but the previous release kept running; set restart: \"no\" if it is meant to run once";
+            Verdict::Failed(with_log_lines(reason.to_owned(), report))
+        }
+        ReplicaState::Exited if replica.is_completed(release) => Verdict::Ready,
+        // A job often shares its image, and so its health check, with a server.
+        ReplicaState::Running | ReplicaState::Starting | ReplicaState::Unhealthy if release.spec.one_shot => {
+            pending_until(deadline, now, || "it did not complete in time; raise x-muster.deadline".to_owned())
+        }
+        ReplicaState::Running => match report.health {
+            HealthState::Healthy => Verdict::Ready,
+            HealthState::None => {
+                let settled = add_ms(since, uptime_ms);
+                if now >= settled {
+                    Verdict::Ready
+                } else if report.restarts > MAX_STARTUP_RESTARTS {
+                    // Docker restarts a container so quickly that the host may only ever see it running.
+                    Verdict::Failed(with_log_lines(exit_reason(report), report))
+                } else {
+                    Verdict::Pending { recheck_at: settled }
+                }
+            }
+            HealthState::Starting | HealthState::Unhealthy | HealthState::Unknown => {
+                pending_until(deadline, now, || timeout_reason(report))
+            }
+        },
+        ReplicaState::Unhealthy => {
+            let reason = last_error_or(report, "its health check is failing");
+            Verdict::Failed(with_log_lines(format!("it is unhealthy: {reason}"), report))
+        }
+        ReplicaState::Failed => {
+            let give_up_at = add_ms(since, GIVE_UP_MS);
+            let reason = || with_log_lines(last_error_or(report, "it failed to start"), report);
+            pending_until(give_up_at.min(deadline), now, reason)
+        }
+        ReplicaState::Exited | ReplicaState::Restarting if report.restarts >= MAX_STARTUP_RESTARTS => {
+            Verdict::Failed(with_log_lines(exit_reason(report), report))
+        }
+        ReplicaState::Exited => {
+            // The engine restarts it unless its restart policy says otherwise, in which case no further report arrives.
+            let give_up_at = add_ms(since, GIVE_UP_MS);
+            pending_until(give_up_at.min(deadline), now, || with_log_lines(exit_reason(report), report))
+        }
+        ReplicaState::Held => pending_until(deadline, now, || {
+            let held = report.held_reason.as_deref().unwrap_or("unknown reason");
+            format!("it did not start in time: {held}")
+        }),
+        ReplicaState::Creating
+        | ReplicaState::Starting
+        | ReplicaState::Restarting
+        | ReplicaState::Stuck
+        | ReplicaState::Removing
+        | ReplicaState::Removed
+        | ReplicaState::Unknown => pending_until(deadline, now, || timeout_reason(report)),
+    }
+}
+
+/// Evaluates a replica in the preparing phase. It is ready once its container is created, and then waits for as long as
+/// its predecessor needs.
+pub fn evaluate_prepared(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
+    let is_created = replica.has_container() && replica.state() != ReplicaState::Failed;
+    if is_created { Verdict::Ready } else { evaluate(replica, release, now) }
+}
+
+/// Whether DNS names and ports may route to a replica.
+pub fn takes_traffic(replica: &Replica) -> bool {
+    replica.phase == Phase::Serving && replica.is_ready()
+}
+
+fn pending_until(deadline: UnixMillis, now: UnixMillis, reason: impl FnOnce() -> String) -> Verdict {
+    if now >= deadline { Verdict::Failed(reason()) } else { Verdict::Pending { recheck_at: deadline } }
+}
+
+fn add_ms(then: UnixMillis, by_ms: u64) -> UnixMillis {
+    UnixMillis(then.0.saturating_add(i64::try_from(by_ms).unwrap_or(i64::MAX)))
+}
+
+fn timeout_reason(report: &ReplicaReport) -> String {
+    let text = match report.state {
+        ReplicaState::Creating => {
+            "its container was not created in time; the image pull may still be in progress"
+        }
+        _ => "it did not become healthy in time",
+    };
+    with_log_lines(last_error_or(report, text), report)
+}
+
+fn last_error_or(report: &ReplicaReport, fallback: &str) -> String {
+    match &report.last_error {
+        Some(error) => error.clone(),
+        None => fallback.to_owned(),
+    }
+}
+
+fn exit_reason(report: &ReplicaReport) -> String {
+    let mut text = if report.oom_killed {
+        "it exceeded its memory limit and was OOM-killed".to_owned()
+    } else {
+        match report.exit_code {
+            Some(code) => format!("it exited with code {code}"),
+            None => "it exited".to_owned(),
+        }
+    };
+    if report.restarts > 0 {
+        text.push_str(&format!(" after {} restarts", report.restarts));
+        if report.exit_code == Some(0) {
+            text.push_str("; set restart: \"no\" if it is meant to run once");
+        }
+    }
+    text
+}
+
+/// Appends the container's last log lines to a reason.
+fn with_log_lines(text: String, report: &ReplicaReport) -> String {
+    let mut text = text;
+    for line in &report.last_log_lines {
+        text.push_str("\n  ");
+        text.push_str(line);
+    }
+    text
+}

@@ -1,0 +1,40 @@
+//! Probation of an update without a health check. Uptime is the only evidence that such a release works, so one of its
+//! replicas must stay up for [`PROBATION_MS`] before an old replica is replaced start-first, and before the update is done.
+
+use host_proto::id::ServiceId;
+use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Replica};
+use model::UnixMillis;
+
+use crate::readiness::{PROBATION_MS, Verdict, judge_with_uptime};
+
+/// `Ready` unless the running deployment updates this service and no new replica has passed yet.
+pub(super) fn verdict(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Verdict {
+    let pending = || {
+        let deployment = world.deployment.as_ref().filter(|it| it.state == DeploymentState::Running)?;
+        let item = deployment.items.iter().find(|it| it.service_id == *service)?;
+        let (from, to) = (world.releases.get(item.from.as_ref()?)?, world.releases.get(item.to.as_ref()?)?);
+        if from.container_hash == to.container_hash || to.spec.one_shot {
+            return None;
+        }
+        let is_new =
+            |it: &&Replica| it.release_id == to.id && matches!(it.phase, Phase::Starting | Phase::Serving);
+        let started = world
+            .replicas_of(service)
+            .filter(is_new)
+            .filter(|it| it.has_container() && !it.has_health_check());
+        started.map(|it| judge_with_uptime(it, to, PROBATION_MS, now)).min_by_key(|verdict| match verdict {
+            Verdict::Ready => (0, now),
+            Verdict::Pending { recheck_at: look_at } => (1, *look_at),
+            Verdict::Failed(_) => (2, now),
+        })
+    };
+    pending().unwrap_or(Verdict::Ready)
+}
+
+/// The end of the probation, if it is under way.
+pub(super) fn until(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<UnixMillis> {
+    match verdict(world, service, now) {
+        Verdict::Pending { recheck_at: look_at } => Some(look_at),
+        Verdict::Ready | Verdict::Failed(_) => None,
+    }
+}

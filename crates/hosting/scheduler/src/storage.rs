@@ -1,0 +1,230 @@
+//! Tracks which replicas write which data. A volume has one writer unless the desired releases share it, and a service
+//! is placed on the host that already has its volume. Hosts enforce the first rule using `sole_writer`.
+
+pub mod review;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host_proto::desired::{VolumeKind, VolumeOrigin};
+use host_proto::id::{HostId, ServiceId};
+use host_proto::inventory::Storage;
+use hosting_model::hosting::{ProjectSnapshot, Release, Replica, Service};
+use hosting_model::service::{Mount, MountSource, Order};
+pub use review::{Findings, Proposed, review};
+
+use crate::desired::engine_volume_name;
+use crate::leftover::VolumeBlocked;
+use crate::place::matches_placement;
+use crate::world::HostView;
+
+/// A mount through which a release writes data that outlives its containers.
+#[derive(Debug)]
+struct WritableMount<'a> {
+    mount: &'a Mount,
+    storage: Storage,
+    /// The Compose file allows other writers: the volume is external, or `share_volumes` is set.
+    shareable: bool,
+}
+
+/// Returns the mounts that a release writes. Without a host, or before it is created, a private volume is identified as
+/// `project/key`.
+fn written<'a>(
+    world: &ProjectSnapshot,
+    release: &'a Release,
+    host: Option<&HostId>,
+) -> Vec<WritableMount<'a>> {
+    let spec = &release.spec;
+    let to_writable = |mount: &'a Mount| {
+        let (storage, external) = match &mount.source {
+            MountSource::HostPath { path, .. } => (Storage::host_path(path), false),
+            MountSource::Volume { volume, .. } => {
+                let declared = spec.shared.volume(volume)?;
+                let mut places =
+                    world.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
+                let place = places.find(|it| host.is_none_or(|host| it.host_id == *host));
+                let actual = place.map_or(declared, |it| &it.spec);
+                let name = match (&actual.engine_name, place) {
+                    (Some((_, name)), _) => name.clone(),
+                    (None, Some(place)) if host.is_some() => engine_volume_name(world, place),
+                    (None, _) => format!("{}/{volume}", world.project.name),
+                };
+                let storage = match actual.kind() {
+                    VolumeKind::HostPath(path) if host.is_none() => Storage::host_path(path),
+                    _ => Storage::volume(&name, mount.subpath.as_deref()),
+                };
+                (storage, matches!(declared.engine_name, Some((VolumeOrigin::External, _))))
+            }
+            _ => return None,
+        };
+        let is_config =
+            mount.bind_subpath().and_then(|it| spec.container.uploads.get(it)).is_some_and(|it| it.text_file);
+        (!mount.read_only && !is_config && storage.holds_data()).then_some(WritableMount {
+            mount,
+            storage,
+            shareable: external || spec.placement.share_volumes,
+        })
+    };
+    spec.container.mounts.iter().filter_map(to_writable).collect()
+}
+
+/// What a release writes on a host. A volume that binds a host path is listed as both.
+fn written_on<'a>(world: &ProjectSnapshot, release: &'a Release, host: &HostId) -> Vec<WritableMount<'a>> {
+    let bound = written(world, release, None).into_iter();
+    let bound = bound
+        .filter(|it| it.storage.volume.is_none() && matches!(it.mount.source, MountSource::Volume { .. }));
+    written(world, release, Some(host)).into_iter().chain(bound).collect()
+}
+
+fn writes(world: &ProjectSnapshot, release: Option<&Release>, storage: &Storage) -> bool {
+    release.is_some_and(|release| written(world, release, None).iter().any(|it| it.storage.overlaps(storage)))
+}
+
+/// Returns a service's desired release, unless it is scaled to zero.
+fn active<'a>(world: &'a ProjectSnapshot, service: &Service) -> Option<&'a Release> {
+    world.desired(service).release.filter(|it| it.spec.scale.count() > 0)
+}
+
+/// Returns the services whose desired release writes this storage.
+fn wanted_writers<'a>(
+    world: &'a ProjectSnapshot,
+    storage: &'a Storage,
+) -> impl Iterator<Item = &'a ServiceId> {
+    world.services.iter().filter(|it| writes(world, active(world, it), storage)).map(|it| &it.id)
+}
+
+/// Returns the update order of a release. Start-first requires every volume to be shared deliberately, since the new
+/// replica runs beside the old one. `others` are the releases that run beside it.
+pub fn order<'a>(
+    world: &ProjectSnapshot,
+    release: &Release,
+    others: impl Iterator<Item = &'a Release> + Clone,
+) -> Order {
+    let others = others
+        .filter(|it| it.service_id != release.service_id && it.spec.scale.count() > 0 && !it.spec.one_shot);
+    let is_shared = |it: &WritableMount<'_>| {
+        it.shareable || others.clone().any(|other| writes(world, Some(other), &it.storage))
+    };
+    let may_overlap =
+        || release.spec.scale.count() > 1 || written(world, release, None).iter().all(is_shared);
+    if release.spec.update.order == Order::StartFirst && may_overlap() {
+        Order::StartFirst
+    } else {
+        Order::StopFirst
+    }
+}
+
+/// Like `order`, beside the currently desired releases.
+pub fn wanted_order(world: &ProjectSnapshot, release: &Release) -> Order {
+    order(world, release, world.services.iter().filter_map(|it| world.desired(it).release))
+}
+
+/// The exclusive mounts of a replica by target, each with the services that may write it too.
+pub(crate) fn sole_writer(
+    world: &ProjectSnapshot,
+    service: &Service,
+    release: &Release,
+    replica: &Replica,
+) -> BTreeMap<String, BTreeSet<ServiceId>> {
+    let own = &release.service_id;
+    let exclusive = written(world, release, None).into_iter().filter(|it| !it.shareable).map(|it| {
+        let mut except: BTreeSet<ServiceId> = wanted_writers(world, &it.storage).cloned().collect();
+        if !except.contains(own) {
+            // The data now belongs to other services.
+            except.clear();
+        } else if release.spec.scale.count() <= 1 && wanted_order(world, release) == Order::StopFirst {
+            except.remove(own);
+        }
+        (it.mount.target.clone(), except)
+    });
+    let anonymous = crate::anonymous::inherited(world, service, replica).into_keys();
+    let anonymous =
+        anonymous.filter(|it| release.spec.container.mounts.iter().all(|mount| mount.target != *it));
+    exclusive.chain(anonymous.map(|it| (it, BTreeSet::new()))).collect()
+}
+
+/// Replicas of other services that write data which is passing to this release, as after a rename. They must be gone
+/// before it starts.
+pub(crate) fn predecessors<'a>(world: &'a ProjectSnapshot, release: &Release) -> Vec<&'a Replica> {
+    let own_mounts = written(world, release, None);
+    let releases_data = |replica: &&Replica| {
+        let wanted = || world.service_of(replica).and_then(|it| active(world, it));
+        replica.service_id != release.service_id
+            && own_mounts.iter().any(|it| {
+                writes(world, world.release_of(replica), &it.storage) && !writes(world, wanted(), &it.storage)
+            })
+    };
+    world.replicas.iter().filter(releases_data).collect()
+}
+
+/// Returns the services that wait for this one to release its data.
+pub(crate) fn successors<'a>(
+    world: &'a ProjectSnapshot,
+    service: &'a ServiceId,
+) -> impl Iterator<Item = &'a ServiceId> {
+    let wanted = world.services.iter().filter_map(|it| active(world, it));
+    wanted
+        .filter(move |release| predecessors(world, release).iter().any(|it| it.service_id == *service))
+        .map(|it| &it.service_id)
+}
+
+/// Explains why a service cannot roll back on its own: a volume of the target release has passed to another service.
+pub fn rollback_conflict(world: &ProjectSnapshot, service: &Service, target: &Release) -> Option<String> {
+    let current = world.desired(service).release;
+    let mut regained = written(world, target, None)
+        .into_iter()
+        .filter(|it| !it.shareable && !writes(world, current, &it.storage));
+    regained.find_map(|it| {
+        let other =
+            world.services.iter().find(|other| writes(world, world.desired(other).release, &it.storage))?;
+        Some(format!(
+            "{}: release {} writes to {}, which now belongs to {}; deploy the earlier files instead",
+            service.name, target.number, it.storage, other.name
+        ))
+    })
+}
+
+/// Whether a replica on this host writes a host path that the release writes too.
+pub(crate) fn has_host_paths(world: &ProjectSnapshot, release: &Release, host: &HostId) -> bool {
+    let local = || world.replicas.iter().filter(|it| it.host_id == *host);
+    let mut paths = written(world, release, None).into_iter().filter(|it| it.storage.volume.is_none());
+    paths.any(|path| local().any(|it| writes(world, world.release_of(it), &path.storage)))
+}
+
+/// The hosts that have a Docker volume with the `name:` of this one.
+fn holders<'a>(
+    world: &ProjectSnapshot,
+    release: &Release,
+    volume: &str,
+    hosts: &'a [HostView],
+) -> Vec<&'a HostView> {
+    let Some((_, name)) = release.spec.shared.volume(volume).and_then(|it| it.engine_name.as_ref()) else {
+        return Vec::new();
+    };
+    let has = |view: &&HostView| {
+        let mut places = world.volumes.iter().filter(|it| it.host_id == view.host.id);
+        let place = places.find(|it| engine_volume_name(world, it) == *name);
+        place.map_or_else(
+            || view.inventory.as_ref().is_some_and(|it| it.volumes.contains(name)),
+            |it| !it.pending_deletion,
+        )
+    };
+    hosts.iter().filter(has).collect()
+}
+
+/// The host whose existing Docker volume a release uses, among those that its placement allows.
+pub(crate) fn existing<'a>(
+    world: &ProjectSnapshot,
+    release: &Release,
+    volume: &str,
+    hosts: &'a [HostView],
+) -> Result<Option<&'a HostView>, VolumeBlocked> {
+    let mut holders = holders(world, release, volume, hosts);
+    holders.retain(|view| matches_placement(release, view));
+    if holders.len() < 2 {
+        return Ok(holders.pop());
+    }
+    let names: Vec<&str> = holders.iter().map(|it| it.host.name.as_str()).collect();
+    let reason =
+        format!("volume {volume} exists on {}; choose one with x-muster.placement.host", names.join(" and "));
+    Err(VolumeBlocked { reason, transient: false })
+}

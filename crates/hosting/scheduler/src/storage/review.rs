@@ -1,0 +1,391 @@
+//! Reviews a deployment's effects on data, for its plan: volumes that start empty, data that is left behind, and other
+//! containers that write to the same volumes.
+
+use std::collections::BTreeSet;
+
+use host_proto::desired::VolumeOrigin;
+use host_proto::inventory::{Storage, same_image};
+use hosting_model::hosting::{Adoption, ProjectSnapshot, Release, Service, VolumePlacement};
+use hosting_model::service::{Mount, MountSource, Scale, bind};
+
+use super::{WritableMount, existing, holders, writes, written, written_on};
+use crate::desired::engine_volume_name;
+use crate::leftover::Leftover;
+use crate::place::matches_placement;
+use crate::world::HostView;
+use crate::{anonymous, leftover as left};
+
+/// A service that a deployment changes.
+#[derive(Debug, Clone)]
+pub struct Proposed<'a> {
+    /// The service.
+    pub service: &'a Service,
+    /// Its next release; `None` if it is removed.
+    pub release: Option<&'a Release>,
+    /// The hosts on which it starts containers.
+    pub hosts: Vec<&'a HostView>,
+}
+
+/// Lines for the plan.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// Changes that leave a service without data that the user may expect.
+    pub destructive: Vec<String>,
+    /// Changes that are allowed but noteworthy.
+    pub warnings: Vec<String>,
+    /// Reasons why the deployment must not start.
+    pub refusals: Vec<String>,
+}
+
+struct Review<'a> {
+    world: &'a ProjectSnapshot,
+    proposed: &'a [Proposed<'a>],
+    hosts: &'a [HostView],
+    neighbours: &'a [ProjectSnapshot],
+    findings: Findings,
+}
+
+/// Reviews a deployment. `neighbours` are the projects on the hosts that it starts containers on.
+pub fn review(
+    world: &ProjectSnapshot,
+    proposed: &[Proposed<'_>],
+    hosts: &[HostView],
+    neighbours: &[ProjectSnapshot],
+) -> Findings {
+    let mut review = Review { world, proposed, hosts, neighbours, findings: Findings::default() };
+    review.compose_projects();
+    for change in proposed {
+        review.anonymous_volumes(change);
+        let Some(release) = change.release else { continue };
+        review.empty_volumes(change, release);
+        review.concurrent_replicas(change.service, release);
+        for view in &change.hosts {
+            review.moved_paths(change.service, release, view);
+            review.other_writers(change.service, release, view);
+        }
+    }
+    review.findings.destructive.dedup();
+    review.findings.warnings.dedup();
+    review.findings
+}
+
+/// Returns the source of a mount as a Compose file names it.
+fn source(mount: &Mount) -> String {
+    match (&mount.source, mount.bind_subpath()) {
+        (_, Some(subpath)) => bind::relative_path(subpath),
+        (MountSource::Volume { volume: name, .. } | MountSource::HostPath { path: name, .. }, _) => {
+            name.clone()
+        }
+        _ => mount.target.clone(),
+    }
+}
+
+impl<'a> Review<'a> {
+    fn current(&self, service: &Service) -> Option<&'a Release> {
+        self.world.releases.get(service.current.as_ref()?)
+    }
+
+    /// Returns the mounts that a service currently writes and that no service will write afterwards.
+    fn abandoned(&self, service: &Service) -> Vec<String> {
+        let next = |other: &Service| match self.proposed.iter().find(|it| it.service.id == other.id) {
+            Some(proposed) => proposed.release,
+            None => self.current(other),
+        };
+        let services = || self.world.services.iter().chain(self.proposed.iter().map(|it| it.service));
+        let current_mounts =
+            self.current(service).map(|it| written(self.world, it, None)).unwrap_or_default();
+        let unused = current_mounts
+            .iter()
+            .filter(|it| !services().any(|other| writes(self.world, next(other), &it.storage)));
+        unused.map(|it| format!("`{}`", source(it.mount))).collect()
+    }
+
+    fn empty_volumes(&mut self, change: &Proposed<'_>, release: &Release) {
+        let name = &change.service.name;
+        let mut kept = self.abandoned(change.service);
+        if change.service.current.is_none() {
+            let removed = self.proposed.iter().filter(|it| it.release.is_none());
+            kept.extend(removed.flat_map(|it| self.abandoned(it.service)));
+        }
+        let verb = if kept.len() == 1 { "is" } else { "are" };
+        let is_kept =
+            if kept.is_empty() { String::new() } else { format!("; {} {verb} kept", kept.join(", ")) };
+        let mut lines = Vec::new();
+        for WritableMount { mount, storage, .. } in &written(self.world, release, None) {
+            let Some(detail) =
+                change.hosts.iter().find_map(|view| self.starts_empty(name, release, mount, view))
+            else {
+                let before =
+                    self.current(change.service).into_iter().flat_map(|it| written(self.world, it, None));
+                let mut before =
+                    before.filter(|it| it.mount.target == mount.target && it.storage != *storage);
+                lines.extend(before.next().map(|it| {
+                    format!(
+                        "{name} mounts `{}` at {} instead of `{}`",
+                        source(mount),
+                        mount.target,
+                        source(it.mount)
+                    )
+                }));
+                continue;
+            };
+            let noun = if mount.bind_subpath().is_some() { "directory" } else { "volume" };
+            lines
+                .push(format!("{name} (`{}`) starts on a new, empty {noun}{is_kept}{detail}", source(mount)));
+        }
+        if lines.is_empty() && !kept.is_empty() {
+            lines.push(format!("{name} does not use {}, which {verb} kept", kept.join(", ")));
+        }
+        lines.dedup();
+        self.findings.destructive.append(&mut lines);
+    }
+
+    /// If a mount starts empty, describes any data of that name that exists elsewhere and why it is not used.
+    fn starts_empty(
+        &mut self,
+        service: &str,
+        release: &Release,
+        mount: &Mount,
+        view: &HostView,
+    ) -> Option<String> {
+        let MountSource::Volume { volume, .. } = &mount.source else { return None };
+        let (world, spec) = (self.world, release.spec.shared.volume(volume)?);
+        let mut places = world.volumes.iter().filter(|it| it.spec.name == *volume && !it.pending_deletion);
+        if places.clone().any(|it| self.is_deleted(it, view)) {
+            return Some(format!("; its volume no longer exists on {}", view.host.name));
+        }
+        if release.spec.scale == Scale::Global && mount.bind_subpath().is_none() {
+            let is_new = spec.engine_name.is_none() && places.all(|it| it.host_id != view.host.id);
+            return is_new.then(|| "; each host of a global service has its own".to_owned());
+        }
+        if let Some(path) = mount.bind_subpath() {
+            let uploaded = release.spec.container.uploads.get(path).is_some_and(|it| it.files > 0);
+            let used = places.any(|it| {
+                it.spec.claims.is_empty()
+                    || it.spec.claims.iter().any(|(_, other)| bind::overlaps(other, path))
+            });
+            let restored = matches!(left::find_leftover(world, volume, self.hosts), Leftover::Found(..));
+            return (!uploaded && !used && !restored).then(String::new);
+        }
+        if !left::new_volumes(world, release).any(|it| it == volume)
+            || !matches!(left::find_leftover(world, volume, self.hosts), Leftover::Absent)
+        {
+            return None;
+        }
+        let Some((origin, name)) = &spec.engine_name else {
+            let compose = world.adoption.as_ref().map_or(&world.project.name, |it| &it.compose_project);
+            let name = format!("{compose}_{volume}");
+            let holder = self
+                .hosts
+                .iter()
+                .find(|it| it.inventory.as_ref().is_some_and(|it| it.volumes.contains(&name)));
+            let is_twin = |it: &VolumePlacement| {
+                it.spec.name == *volume && it.spec.claims.iter().any(|(by, _)| by == service)
+            };
+            let twin = self
+                .neighbours
+                .iter()
+                .find(|it| it.project.id != world.project.id && it.volumes.iter().any(is_twin));
+            let unused = holder.map(|it| format!("{name} on {}", it.host.name));
+            let unused = unused.or_else(|| twin.map(|it| format!("the one of project {}", it.project.name)));
+            return Some(unused.map(|it| format!("; it does not use {it}")).unwrap_or_default());
+        };
+        if existing(world, release, volume, self.hosts).is_ok_and(|it| it.is_some()) {
+            self.findings
+                .warnings
+                .push(format!("{service}: uses the existing volume {name} on {}", view.host.name));
+            return None;
+        }
+        let excluded = holders(world, release, volume, self.hosts).first().map(|it| &it.host.name);
+        let unknown = || self.hosts.iter().find(|it| it.inventory.is_none()).map(|it| &it.host.name);
+        let detail = match (excluded, unknown()) {
+            (Some(host), _) => {
+                format!("; {name} on {host} is not used, because the placement excludes that host")
+            }
+            (None, Some(host)) => {
+                format!(", unless {name} exists where it runs; {host} has not reported its volumes")
+            }
+            (None, None) => String::new(),
+        };
+        (*origin != VolumeOrigin::External).then_some(detail)
+    }
+
+    /// Whether an unused volume was removed from the host, as by `docker volume prune`.
+    fn is_deleted(&self, place: &VolumePlacement, view: &HostView) -> bool {
+        let (world, name) = (self.world, engine_volume_name(self.world, place));
+        let mut releases = world.containers().filter_map(|it| world.release_of(it));
+        place.host_id == view.host.id
+            && !releases.any(|it| it.spec.volumes().contains(place.spec.name.as_str()))
+            && view.inventory.as_ref().is_some_and(|it| !it.truncated && !it.volumes.contains(&name))
+    }
+
+    /// A host path does not follow its service to another host.
+    fn moved_paths(&mut self, service: &Service, release: &Release, view: &HostView) {
+        let world = self.world;
+        for WritableMount { storage, .. } in
+            written(world, release, None).iter().filter(|it| it.storage.volume.is_none())
+        {
+            let users = world.replicas.iter().filter(|it| writes(world, world.release_of(it), storage));
+            let hosts: BTreeSet<_> = users.map(|it| &it.host_id).collect();
+            let before = self.hosts.iter().find(|it| hosts.contains(&it.host.id));
+            if let Some(before) = before.filter(|_| !hosts.contains(&view.host.id)) {
+                let (name, new_host, old_host) = (&service.name, &view.host.name, &before.host.name);
+                self.findings.destructive.push(format!(
+                    "{name} starts on {new_host}, without the data in {storage} on {old_host}"
+                ));
+            } else if hosts.is_empty() && self.could_be_elsewhere(release, storage, view) {
+                self.findings.destructive.push(format!(
+                    "{} uses {storage} on {}, which may be empty; if the data is on another host, set x-muster.placement.host",
+                    service.name, view.host.name
+                ));
+            }
+        }
+    }
+
+    /// Hosts do not report their directories, so it is unknown which of several has a host path's data.
+    fn could_be_elsewhere(&self, release: &Release, storage: &Storage, view: &HostView) -> bool {
+        let adopted =
+            self.world.adoption.as_ref().is_some_and(|it| it.pending.is_some() || it.contains(&storage.path));
+        let mut others = self.hosts.iter().filter(|it| it.host.id != view.host.id);
+        !adopted && release.spec.scale != Scale::Global && others.any(|it| matches_placement(release, it))
+    }
+
+    /// Anonymous volumes belong to a service name and a mount point, so changing either leaves them behind.
+    fn anonymous_volumes(&mut self, change: &Proposed<'_>) {
+        let declared = |release: Option<&Release>| -> BTreeSet<String> {
+            let targets = release.and_then(|it| it.spec.container.engine.config.get("Volumes")?.as_object());
+            targets.into_iter().flat_map(|it| it.keys().cloned()).collect()
+        };
+        let (name, before, after) =
+            (&change.service.name, declared(self.current(change.service)), declared(change.release));
+        let recorded = anonymous::targets(self.world, change.service);
+        let renamed = self.proposed.iter().any(|it| it.release.is_some() && it.service.current.is_none());
+        let is_orphaned = |target: &&&str| match change.release {
+            None => renamed,
+            Some(release) => {
+                let covered =
+                    |it: &Release| it.spec.container.mounts.iter().any(|mount| mount.target == **target);
+                let newly_covered = covered(release) && !self.current(change.service).is_some_and(covered);
+                newly_covered || (before.contains(**target) && !after.contains(**target))
+            }
+        };
+        let orphaned = recorded.iter().filter(is_orphaned);
+        let mut lines: Vec<String> = orphaned
+            .map(|it| format!("the anonymous volume of {name} at {it} is kept, but no longer used"))
+            .collect();
+        let new = after.iter().filter(|it| !recorded.contains(it.as_str()) && !change.hosts.is_empty());
+        lines.extend(new.map(|it| format!("{name} (`{it}`) starts on a new, empty volume")));
+        self.findings.destructive.append(&mut lines);
+    }
+
+    /// A Compose project of the same name is probably the one that the user wants to move.
+    fn compose_projects(&mut self) {
+        let (world, project) = (self.world, &self.world.project.name);
+        if world.adoption.is_some() || world.services.iter().any(|it| it.current.is_some()) {
+            return;
+        }
+        for view in self.hosts {
+            let Some(inventory) = &view.inventory else { continue };
+            let mounts = inventory.of_project(project).flat_map(|(it, _)| &it.mounts);
+            let mounts =
+                mounts.filter(|it| !it.read_only && it.storage.holds_data()).map(|it| it.storage.clone());
+            let volumes = world.project.volumes.iter().map(|it| format!("{project}_{}", it.name));
+            let volumes =
+                volumes.filter(|it| inventory.volumes.contains(it)).map(|it| Storage::volume(&it, None));
+            let mut data: BTreeSet<Storage> = mounts.chain(volumes).collect();
+            data.retain(|storage| !self.proposed.iter().any(|it| writes(world, it.release, storage)));
+            if !data.is_empty() {
+                let (host, data) =
+                    (&view.host.name, data.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "));
+                let is_adoption =
+                    |it: &Adoption| it.host_id == view.host.id && it.compose_project == *project;
+                let fix =
+                    match self.neighbours.iter().find(|it| it.adoption.as_ref().is_some_and(is_adoption)) {
+                        Some(adopter) => {
+                            format!("it was adopted as {0}, so pass --project {0}", adopter.project.name)
+                        }
+                        None => format!("to take it over, run: muster adopt {host} {project}"),
+                    };
+                self.findings.destructive.push(format!(
+                    "{host} has a Docker Compose project {project}, whose data this deployment does not use ({data}); {fix}"
+                ));
+            }
+        }
+    }
+
+    /// Two database servers on one directory corrupt it, so a replica count alone does not permit sharing. Replicas that
+    /// already share their data may go on, and uploaded files are content that the user has a copy of.
+    fn concurrent_replicas(&mut self, service: &Service, release: &Release) {
+        let (spec, count) = (&release.spec, release.spec.scale.count());
+        if count < 2 || spec.one_shot || spec.placement.share_volumes {
+            return;
+        }
+        let sharing = self.current(service).filter(|it| it.spec.scale.count() > 1);
+        for WritableMount { mount, storage, .. } in written(self.world, release, None) {
+            let upload = mount.bind_subpath().and_then(|it| spec.container.uploads.get(it));
+            if writes(self.world, sharing, &storage) || upload.is_some_and(|it| it.files > 0) {
+                continue;
+            }
+            self.findings.refusals.push(format!(
+                "{}: {count} replicas would write to `{}` at the same time, which corrupts a database; run one replica, \
+                 mount it read-only, or set x-muster.share_volumes if the application supports concurrent writers",
+                service.name,
+                source(mount)
+            ));
+        }
+    }
+
+    /// Reports conflicting writers. The host would hold the container back, and refusing early protects the running
+    /// release.
+    fn other_writers(&mut self, service: &Service, release: &Release, view: &HostView) {
+        let (world, host, name) = (self.world, &view.host, &service.name);
+        let image = release.spec.container.image.to_string();
+        let adopted = world.adoption.iter().flat_map(|it| &it.pending).flat_map(|it| &it.containers);
+        let foreign = view.inventory.iter().flat_map(|it| &it.containers);
+        let foreign = foreign.filter(|it| !adopted.clone().any(|original| original.id == it.id));
+        for WritableMount { storage, shareable: open, .. } in written_on(world, release, &host.id) {
+            let mut others = Vec::new();
+            for other in foreign.clone().filter(|it| it.writes(&storage, &world.project.name, &image)) {
+                let adopt = other
+                    .compose
+                    .as_ref()
+                    .filter(|_| world.replicas.is_empty())
+                    .map(|it| format!(", take it over with muster adopt {} {}", host.name, it.project));
+                others.push((format!("container {}", other.name), open, adopt.unwrap_or_default()));
+            }
+            for project in self.neighbours.iter().filter(|it| it.project.id != world.project.id) {
+                for replica in project
+                    .replicas
+                    .iter()
+                    .filter(|it| it.host_id == host.id && it.is_active() && !project.is_completed(it))
+                {
+                    let Some((service, other)) = project.service_of(replica).zip(project.release_of(replica))
+                    else {
+                        continue;
+                    };
+                    let related = same_image(&image, &other.spec.container.image.to_string());
+                    let their_mount = written_on(project, other, &host.id)
+                        .into_iter()
+                        .find(|it| storage.conflicts(&it.storage, related));
+                    let writer = format!("service {}/{}", project.project.name, service.name);
+                    others.extend(their_mount.map(|it| (writer, open || it.shareable, String::new())));
+                }
+            }
+            others.dedup();
+            for (writer, is_intentional, adopt) in others {
+                let text = format!("{name}: {storage} on {} is in use by {writer}", host.name);
+                let share = if storage.volume.is_some() {
+                    "declare the volume external"
+                } else {
+                    "set x-muster.share_volumes"
+                };
+                match is_intentional {
+                    true => self.findings.warnings.push(format!("{text}; both will write to it")),
+                    false => self.findings.refusals.push(format!(
+                        "{text}; stop it first{adopt}, or {share} if both are meant to write to it"
+                    )),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Scheduler inputs besides the project: the current state of hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host_proto::desired::Protocol;
+use host_proto::id::{NetworkId, ReplicaId, RouteId};
+use host_proto::inventory::Inventory;
+use host_proto::message::OrphanedVolume;
+use host_proto::report::ItemResult;
+use hosting_model::hosting::{Host, Replica};
+use model::UnixMillis;
+
+use crate::blocks::HostSubnets;
+
+/// A host's connection status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    /// Connected, or disconnected only recently (OFF-1).
+    Online,
+    /// The server has just started and the host may be reconnecting (OFF-4), so no decision is made about it yet.
+    Awaited,
+    /// Offline for an unknown duration.
+    Offline,
+}
+
+impl Presence {
+    /// Explains why the state of a host's replicas is unknown; `None` if it is known. `engine_down` means that its
+    /// container engine is unreachable.
+    pub fn unknown_reason(self, host: &str, engine_down: bool) -> Option<String> {
+        match self {
+            Self::Offline => Some(format!("host {host} is offline")),
+            Self::Awaited => Some(format!("host {host} has not connected since the server started")),
+            Self::Online => {
+                engine_down.then(|| format!("the container engine on host {host} is not responding"))
+            }
+        }
+    }
+}
+
+/// The upstream replicas of each of a host's routes.
+pub type Routes = BTreeMap<RouteId, BTreeSet<ReplicaId>>;
+
+/// Replicas that a host's DNS and routes no longer point to, with the time at which the host confirmed it.
+pub type Drained = BTreeMap<ReplicaId, UnixMillis>;
+
+/// A host's networks that have no external access.
+pub type IsolatedNetworks = BTreeSet<NetworkId>;
+
+/// The current state of a host.
+#[derive(Debug, Clone)]
+pub struct HostView {
+    pub host: Host,
+    pub presence: Presence,
+    /// It has been offline long enough that its stateless replicas run elsewhere (OFF-2).
+    pub failed_over: bool,
+    /// It has peers and reaches none of them through the mesh.
+    pub mesh_failed: bool,
+    /// It is connected, but its container engine is unreachable.
+    pub engine_down: bool,
+    /// Number of replicas on the host, across all projects.
+    pub replicas: usize,
+    /// Ports that services of other projects publish on it, with the service's name as `project/service`.
+    pub ports: BTreeMap<(u16, Protocol), String>,
+    /// Ports on which a process outside Muster listens.
+    pub foreign_ports: BTreeSet<u16>,
+    /// Subnet usage, for allocating networks.
+    pub blocks: HostSubnets,
+    /// Number of containers on the host that the server does not know.
+    pub unknown: usize,
+    /// Volumes on the host that the server does not know; `None` until the host reports them.
+    pub left_volumes: Option<Vec<OrphanedVolume>>,
+    /// Its named volumes and foreign containers; `None` if its agent has never reported them.
+    pub inventory: Option<Inventory>,
+    /// Items of its desired state that are not in the `Applied` state.
+    pub items: Vec<ItemResult>,
+    /// Routes in the last applied state, with their upstream replicas. Failed routes are listed in `items`.
+    pub routes: Routes,
+    /// Networks that are isolated in the last applied state.
+    pub isolated: IsolatedNetworks,
+    /// Draining replicas that the last applied state routes no traffic to.
+    pub drained: Drained,
+}
+
+/// Returns the name of a replica's host if that host is offline.
+pub(crate) fn offline_host<'a>(hosts: &'a [HostView], replica: &Replica) -> Option<&'a str> {
+    let view = hosts.iter().find(|view| view.host.id == replica.host_id)?;
+    (view.presence == Presence::Offline).then_some(view.host.name.as_str())
+}
+
+/// Returns the milliseconds elapsed since `then`, or 0 if it is in the future.
+pub(crate) fn age_ms(now: UnixMillis, then: UnixMillis) -> u64 {
+    u64::try_from(now.0.saturating_sub(then.0)).unwrap_or(0)
+}

@@ -1,0 +1,72 @@
+//! Every wait in a deployment has a deadline.
+
+use hosting_model::hosting::{DeploymentState, Phase};
+use hosting_model::service::{Condition, Order};
+
+use crate::world::{Behavior, Sim, spec};
+
+#[test]
+fn a_dependency_that_stays_unhealthy_fails_the_deployment_at_its_deadline() {
+    let mut sim = Sim::new();
+    sim.deploy(&[("db", spec("db:1").with_health_check())]);
+    sim.finish();
+    sim.set_behavior("db:1", Behavior::Unhealthy);
+    sim.steps(1);
+    let started_at = sim.now();
+    sim.deploy(&[
+        ("db", spec("db:1").with_health_check()),
+        ("web", spec("web:1").depends_on("db", Condition::Healthy)),
+    ]);
+    sim.end();
+    assert_eq!(sim.reason(), "web: timed out after 60 s waiting for db to be healthy");
+    assert!((60_000..61_000).contains(&(sim.now() - started_at)), "{}", sim.now() - started_at);
+}
+
+#[test]
+fn a_replica_that_is_never_removed_ends_both_the_update_and_its_rollback() {
+    let mut sim = Sim::new();
+    sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);
+    sim.finish();
+    sim.adopting();
+    sim.deploy(&[("db", spec("db:2").order(Order::StopFirst))]);
+    sim.end();
+    let reason = "timed out after 60 s waiting for replica 1 of the previous release to be removed";
+    assert_eq!(sim.reason(), format!("db: {reason}; db was not fully rolled back: {reason}"));
+}
+
+#[test]
+fn a_rolling_update_does_not_wait_for_an_adopting_host_to_remove_replicas() {
+    let mut sim = Sim::new();
+    sim.deploy(&[("web", spec("web:1").replicas(2))]);
+    sim.finish();
+    sim.adopting();
+    sim.deploy(&[("web", spec("web:2").replicas(2))]);
+    sim.end();
+    assert_eq!(sim.state(), DeploymentState::Done);
+    assert_eq!(sim.images_in("web", Phase::Serving), ["web:2", "web:2"]);
+}
+
+#[test]
+fn an_update_without_a_health_check_that_crashes_after_seconds_is_rolled_back() {
+    for (order, count, restarted) in [
+        (Order::StartFirst, 1, true),
+        (Order::StartFirst, 1, false),
+        (Order::StartFirst, 3, true),
+        (Order::StopFirst, 1, true),
+        (Order::StopFirst, 1, false),
+        (Order::StopFirst, 3, true),
+    ] {
+        let mut sim = Sim::new();
+        sim.deploy(&[("web", spec("web:1").replicas(count).order(order))]);
+        sim.finish();
+        let before = sim.ids("web");
+        sim.set_behavior("web:2", Behavior::CrashesLate { restarted });
+        sim.deploy(&[("web", spec("web:2").replicas(count).order(order))]);
+        sim.finish();
+        let case = format!("{order:?} {count} {restarted}: {}", sim.reason());
+        assert_eq!(sim.state(), DeploymentState::RolledBack, "{case}");
+        assert!(sim.reason().starts_with("web: it exited with code 3"), "{case}");
+        assert_eq!(sim.images_in("web", Phase::Serving), vec!["web:1"; before.len()], "{case}");
+        assert!(order == Order::StopFirst || sim.ids("web") == before, "old replicas were replaced; {case}");
+    }
+}

@@ -1,0 +1,127 @@
+//! The mesh topology: unique routes for any stored subnets, endpoint order, and names across hosts.
+
+use host_proto::DesiredState;
+use host_proto::id::NetworkId;
+use host_proto::message::WireGuardFacts;
+use hosting_model::hosting::{Address, MeshHost, MeshSettings, NetworkPlacement, Segment, Subnet};
+use scheduler::address::free_aliasable_ip;
+use scheduler::mesh::Topology;
+use scheduler::{HostWorld, desired_state};
+
+use super::*;
+
+fn subnet(text: &str) -> Subnet {
+    text.parse().unwrap()
+}
+
+fn member(number: u8, subnets: &[&str]) -> MeshHost {
+    let mut host = host(number, None).host;
+    host.facts.wg = Some(WireGuardFacts::default());
+    host.facts.private_ips = vec![[192, 168, 0, number].into()];
+    let segments = subnets.iter().zip(0..).map(|(text, index)| Segment {
+        name: format!("net{index}"),
+        alias: None,
+        network: NetworkPlacement {
+            id: NetworkId::generate(index, [number; 10]),
+            project_id: ProjectId::generate(1, [1; 10]),
+            host_id: host.id.clone(),
+            spec: NetworkSpec::default(),
+            subnet: subnet(text),
+        },
+    });
+    MeshHost { segments: segments.collect(), host, observed_ip: None, settings: MeshSettings::default() }
+}
+
+fn build(hosts: &[MeshHost]) -> (Topology, Vec<(NetworkId, Subnet)>) {
+    Topology::build(hosts.to_vec(), subnet("10.208.0.0/12"), subnet("10.208.4.0/24"), Vec::new())
+}
+
+#[test]
+fn routed_subnets_are_unique_and_stable_whatever_hosts_had_before() {
+    let choices = [
+        "10.208.0.0/24",
+        "10.208.1.0/24",
+        "10.208.0.0/23",
+        "10.208.3.0/24",
+        "10.208.4.0/24",
+        "172.20.0.0/16",
+    ];
+    for pick in 0..216 {
+        let mut hosts =
+            [(1, pick), (2, pick / 6), (3, pick / 36)].map(|(number, at)| member(number, &[choices[at % 6]]));
+        let (topology, aliases) = build(&hosts);
+        let mut blocks = HostSubnets::new(subnet("10.208.0.0/12"));
+        blocks.fleet = topology.subnets();
+        let places = hosts.each_ref().map(|it| &it.segments[0].network);
+        for place in places {
+            let route = topology.routed_subnet(&place.id).unwrap();
+            let others = places.iter().filter(|it| it.id != place.id);
+            let mut others = others
+                .flat_map(|it| [it.subnet, topology.routed_subnet(&it.id).unwrap()])
+                .chain([subnet("10.208.4.0/24"), blocks.next().unwrap()]);
+            assert_eq!(others.find(|it| it.overlaps(route)), None, "{places:?}");
+        }
+        for segment in hosts.iter_mut().flat_map(|it| &mut it.segments) {
+            segment.alias = aliases.iter().find(|(id, _)| *id == segment.network.id).map(|(_, it)| *it);
+        }
+        assert_eq!(build(&hosts).1, []);
+        // A route outlives the overlap that it was allocated for.
+        let id = &hosts[0].segments[0].network.id;
+        assert_eq!(build(&hosts[..2]).0.routed_subnet(id), topology.routed_subnet(id));
+    }
+}
+
+#[test]
+fn endpoints_start_with_the_override_and_skip_a_shared_nat() {
+    let mut hosts = [1, 2, 3].map(|number| member(number, &[]));
+    for (host, nat) in hosts.iter_mut().zip([1, 1, 2]) {
+        host.observed_ip = Some([203, 0, 113, nat].into());
+    }
+    hosts[2].settings = MeshSettings { endpoint: "203.0.113.2:7".parse().ok(), mtu: Some(1300) };
+    let mut state = DesiredState::empty("e", 1);
+    build(&hosts).0.extend(&mut state, &hosts[0].host.id, &[], |_| true);
+    let endpoints: Vec<_> = state.peers.iter().map(|it| format!("{:?}", it.endpoints)).collect();
+    assert_eq!(endpoints, ["[192.168.0.2:5050]", "[203.0.113.2:7, 203.0.113.2:5050, 192.168.0.3:5050]"]);
+    assert_eq!(state.mesh.unwrap().mtu, 1300);
+}
+
+#[test]
+fn names_leave_out_unreachable_hosts_and_old_agents() {
+    let mut hosts = [1, 2, 3, 4].map(|number| member(number, &["10.208.0.0/24"]));
+    hosts[3].host.facts.wg = None;
+    let mut fleet = Fleet::new(None, 4, (1..=4).map(|number| host(number, None)).collect());
+    let release = fleet.release().id.clone();
+    for (index, number) in (1..=4).enumerate() {
+        let place = hosts[index].segments[0].network.clone();
+        fleet.add_serving_replica(number, &release, index);
+        fleet.world.replicas[index].addresses =
+            vec![Address { network_id: place.id.clone(), ip: [10, 208, 0, 2].into() }];
+        fleet.world.networks.push(place);
+    }
+    let answers = |host: &Host| {
+        let projects = std::slice::from_ref(&fleet.world);
+        let world = HostWorld {
+            host,
+            epoch: "e",
+            generation: 1,
+            projects,
+            files: &BTreeMap::new(),
+            registries: &[],
+            unknown: 0,
+        };
+        let mut state = desired_state(&world);
+        build(&hosts).0.extend(&mut state, &host.id, &[&fleet.world], |id| *id != hosts[2].host.id);
+        let web = state.dns.records.iter().find(|it| it.name == "web").unwrap();
+        assert!(web.values.iter().all(|it| it.network_id == state.networks[0].id));
+        (state.peers.len(), web.values.iter().map(|it| it.ip.to_string()).collect::<Vec<_>>().join(" "))
+    };
+    assert_eq!(answers(&hosts[0].host), (2, "10.208.0.2 10.208.2.2".to_owned()));
+    assert_eq!(answers(&hosts[3].host), (0, "10.208.0.2".to_owned()));
+}
+
+#[test]
+fn addresses_in_a_large_subnet_differ_in_their_last_byte() {
+    let used = [[172, 20, 0, 2], [172, 20, 9, 3]].map(Ipv4Addr::from).into();
+    let next = free_aliasable_ip(subnet("172.20.0.0/16"), &used, Some([172, 20, 1, 1].into()));
+    assert_eq!(next, Some([172, 20, 1, 4].into()));
+}

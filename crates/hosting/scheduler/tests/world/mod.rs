@@ -1,0 +1,598 @@
+//! A simulated host and control plane on a virtual clock. Scheduler decisions are applied as the store would apply
+//! them.
+
+pub(crate) mod canary;
+pub(crate) mod cluster;
+pub(crate) mod editor;
+mod engine;
+mod spec_builder;
+mod stable;
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use host_proto::DesiredState;
+use host_proto::desired::Section;
+use host_proto::id::{HostId, NetworkId, ProjectId, ReleaseId, ReplicaId, ServiceId};
+use host_proto::message::{DockerFacts, Facts};
+use host_proto::report::{HealthState, ItemResult, ItemState, ReplicaReport, ReplicaState};
+use hosting_model::hosting::{
+    Address, Deployment, DeploymentId, DeploymentItem, DeploymentState, Host, HostMode, ItemOutcome,
+    NetworkPlacement, Phase, Project, ProjectSnapshot, Release, Replica, Service,
+};
+use model::UnixMillis;
+use scheduler::{Change, HostSubnets, HostView, HostWorld, Presence, desired_state, step};
+pub(crate) use spec_builder::{SpecBuilder, spec};
+use spec_builder::{mount, network};
+
+use self::engine::Engine;
+
+/// How containers of an image behave.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Behavior {
+    NoImage,
+    NeverHealthy,
+    Unhealthy,
+    Exits,
+    Silent,
+    /// Runs for 90 s, then exits with this code.
+    Job(i64),
+    /// Starts normally after a five-minute image pull.
+    SlowPull,
+    /// Exits with code 3 after six seconds, and is restarted at once if `restarted`.
+    CrashesLate {
+        restarted: bool,
+    },
+}
+
+impl Behavior {
+    pub(crate) fn from_index(number: u8) -> Option<Self> {
+        [Self::NoImage, Self::NeverHealthy, Self::Unhealthy, Self::Exits].get(usize::from(number)).copied()
+    }
+}
+
+type Observer = Box<dyn Fn(&Sim)>;
+
+pub(crate) struct Sim {
+    now: i64,
+    next: u8,
+    world: ProjectSnapshot,
+    host: HostView,
+    behaviors: BTreeMap<String, Behavior>,
+    observer: Option<Observer>,
+    last: Option<Deployment>,
+    acknowledges: bool,
+    engine: Engine,
+    pub(crate) traffic: canary::Traffic,
+}
+
+impl Sim {
+    pub(crate) fn new() -> Self {
+        let id = HostId::generate(1, [1; 10]);
+        let facts = Facts { docker: Some(DockerFacts::default()), memory_bytes: 1 << 33, ..Facts::default() };
+        let host = Host {
+            id: id.clone(),
+            name: "h1".to_owned(),
+            machine_id: String::new(),
+            instance_id: String::new(),
+            wg_public_key: String::new(),
+            mesh_ip: Ipv4Addr::LOCALHOST,
+            labels: BTreeMap::new(),
+            facts,
+            agent_version: String::new(),
+            mode: HostMode::Normal,
+            allowed_paths: Vec::new(),
+            adopting: false,
+            epoch: None,
+            generation: 0,
+            joined_at: UnixMillis(0),
+            last_seen: None,
+            version: 1,
+        };
+        let project_id = ProjectId::generate(1, [1; 10]);
+        let network = network(false);
+        let world = ProjectSnapshot {
+            project: Project {
+                id: project_id.clone(),
+                name: "shop".to_owned(),
+                networks: vec![network.clone()],
+                volumes: Vec::new(),
+                created_at: UnixMillis(0),
+                version: 1,
+            },
+            services: Vec::new(),
+            releases: BTreeMap::new(),
+            replicas: Vec::new(),
+            jobs: Vec::new(),
+            networks: vec![NetworkPlacement {
+                id: NetworkId::generate(1, [1; 10]),
+                project_id,
+                host_id: id,
+                spec: network,
+                subnet: "10.208.0.0/24".parse().unwrap(),
+            }],
+            volumes: Vec::new(),
+            deployment: None,
+            adoption: None,
+        };
+        let host = HostView {
+            host,
+            presence: Presence::Online,
+            engine_down: false,
+            failed_over: false,
+            mesh_failed: false,
+            replicas: 0,
+            ports: BTreeMap::new(),
+            foreign_ports: std::collections::BTreeSet::new(),
+            unknown: 0,
+            left_volumes: None,
+            inventory: None,
+            items: Vec::new(),
+            blocks: HostSubnets::new("10.208.0.0/20".parse().unwrap()),
+            routes: scheduler::Routes::new(),
+            isolated: scheduler::IsolatedNetworks::new(),
+            drained: scheduler::Drained::new(),
+        };
+        Self {
+            now: 1_000_000,
+            next: 0,
+            world,
+            host,
+            behaviors: BTreeMap::new(),
+            observer: None,
+            last: None,
+            acknowledges: true,
+            engine: Engine::default(),
+            traffic: canary::Traffic::default(),
+        }
+    }
+
+    /// A host that is not online neither sends reports nor receives state.
+    pub(crate) fn presence(&mut self, presence: Presence) {
+        self.host.presence = presence;
+    }
+
+    /// Simulates a connected host agent whose engine is unreachable.
+    pub(crate) fn engine_down(&mut self, is_down: bool) {
+        self.host.engine_down = is_down;
+    }
+
+    /// Stops the host from removing anything, as after a restore.
+    pub(crate) fn adopting(&mut self) {
+        self.host.host.adopting = true;
+    }
+
+    /// Runs until the deployment ends, without waiting for the host to converge.
+    pub(crate) fn end(&mut self) {
+        self.run_until(|sim| sim.world.deployment.is_none());
+        self.observer = None;
+    }
+
+    /// Sets whether the host acknowledges its desired state.
+    pub(crate) fn acknowledges(&mut self, answers: bool) {
+        self.acknowledges = answers;
+    }
+
+    /// The routes that the host reported as applied.
+    pub(crate) fn applied_routes(&self) -> scheduler::Routes {
+        self.host.routes.clone()
+    }
+
+    /// Whether the desired route of a host port has any upstream.
+    pub(crate) fn has_upstreams(&self, port: u16) -> bool {
+        let routes = self.desired().routes;
+        routes.iter().any(|route| route.listen_port == Some(port) && !route.upstreams.is_empty())
+    }
+
+    pub(crate) fn now(&self) -> i64 {
+        self.now
+    }
+
+    /// Makes the host report that this port is already in use.
+    pub(crate) fn occupy_port(&mut self, port: u16) {
+        let routes = self.desired().routes;
+        let on_port = routes.into_iter().filter(|route| route.listen_port == Some(port));
+        self.host.items = on_port
+            .map(|route| ItemResult {
+                section: Section::Routes,
+                id: route.id.to_string(),
+                name: format!("port {port}/tcp"),
+                state: ItemState::Failed,
+                error: Some("address already in use".to_owned()),
+                attempts: 1,
+                retry_in_ms: None,
+            })
+            .collect();
+    }
+
+    pub(crate) fn set_behavior(&mut self, image: &str, fate: Behavior) {
+        self.behaviors.insert(image.to_owned(), fate);
+    }
+
+    /// Sets a callback that runs after every step of the next deployment.
+    pub(crate) fn watch(&mut self, watch: impl Fn(&Self) + 'static) {
+        self.observer = Some(Box::new(watch));
+    }
+
+    fn random(&mut self) -> (u64, [u8; 10]) {
+        self.next += 1;
+        (u64::try_from(self.now).unwrap() * 256 + u64::from(self.next), [self.next; 10])
+    }
+
+    pub(crate) fn deploy(&mut self, specs: &[(&str, SpecBuilder)]) {
+        self.observer = None;
+        let mut items = Vec::new();
+        for (name, SpecBuilder(spec)) in specs {
+            if self.world.service(name).is_none() {
+                let (ms, random) = self.random();
+                let id = ServiceId::generate(ms, random);
+                let project_id = self.world.project.id.clone();
+                let created_at = UnixMillis(self.now);
+                self.world.services.push(Service {
+                    id,
+                    project_id,
+                    name: (*name).to_owned(),
+                    current: None,
+                    created_at,
+                });
+            }
+            let service = self.world.service(name).unwrap().clone();
+            let (ms, random) = self.random();
+            let release = Release {
+                id: ReleaseId::generate(ms, random),
+                service_id: service.id.clone(),
+                number: 0,
+                container_hash: scheduler::hash::container_hash(&spec.container, &BTreeMap::new()).unwrap(),
+                spec: spec.clone(),
+                files: BTreeMap::new(),
+                author: String::new(),
+                message: String::new(),
+                created_at: UnixMillis(self.now),
+            };
+            let (from, to) = (service.current.clone(), Some(release.id.clone()));
+            items.push(DeploymentItem {
+                service_id: service.id,
+                service_name: service.name,
+                from,
+                to,
+                outcome: ItemOutcome::Waiting,
+                canary: spec.canary.iter().flat_map(|it| it.pending_stages()).collect(),
+            });
+            self.world.releases.insert(release.id.clone(), release);
+        }
+        for service in &self.world.services {
+            let exists = service.current.is_some() || self.world.replicas_of(&service.id).next().is_some();
+            if exists && !specs.iter().any(|(name, _)| *name == service.name) {
+                let from = service.current.clone();
+                items.push(DeploymentItem {
+                    service_id: service.id.clone(),
+                    service_name: service.name.clone(),
+                    from,
+                    to: None,
+                    outcome: ItemOutcome::Waiting,
+                    canary: Vec::new(),
+                });
+            }
+        }
+        self.world.deployment = Some(Deployment {
+            id: DeploymentId(1),
+            project_id: self.world.project.id.clone(),
+            state: DeploymentState::Running,
+            reason: None,
+            items,
+            created_by: String::new(),
+            message: String::new(),
+            created_at: UnixMillis(self.now),
+            finished_at: None,
+        });
+    }
+
+    /// The current specification of each service.
+    pub(crate) fn current(&self) -> Vec<(&'static str, SpecBuilder)> {
+        let named = |name: &str| ["a", "b", "c"].into_iter().find(|it| *it == name).unwrap();
+        let release = |service: &Service| {
+            let id = service.current.as_ref()?;
+            Some((named(&service.name), SpecBuilder(self.world.releases[id].spec.clone())))
+        };
+        self.world.services.iter().filter_map(release).collect()
+    }
+
+    /// Steps the scheduler over all hosts. Asserts that the project's own hosts give the same result, unless that step
+    /// asks for more hosts.
+    fn decide(&self) -> scheduler::Step {
+        let now = UnixMillis(self.now);
+        let mut other = self.host.clone();
+        other.host.id = HostId::generate(1, [2; 10]);
+        other.host.name = "h2".to_owned();
+        other.presence = Presence::Offline;
+        let all = [self.host.clone(), other];
+        let hosts_project = |view: &&HostView| self.world.hosts().contains(&view.host.id);
+        let project_hosts: Vec<HostView> = all.iter().filter(hosts_project).cloned().collect();
+        let (with_project_hosts, with_all_hosts) =
+            (step(&self.world, &project_hosts, now), step(&self.world, &all, now));
+        assert!(
+            with_project_hosts.needs_all_hosts || with_project_hosts == with_all_hosts,
+            "{with_project_hosts:?} is not {with_all_hosts:?}"
+        );
+        with_all_hosts
+    }
+
+    /// Runs one controller pass and advances the host by 250 ms.
+    fn tick(&mut self) {
+        for _ in 0..16 {
+            self.host.blocks.managed = self.world.networks.iter().map(|it| it.subnet).collect();
+            let mut decision = self.decide();
+            scheduler::canary::advance(&mut decision, &self.world, UnixMillis(self.now), |id| {
+                self.traffic.of(id)
+            });
+            if decision.changes.is_empty() {
+                break;
+            }
+            decision.changes.into_iter().for_each(|change| self.apply(change));
+            if let Some(watch) = &self.observer {
+                watch(self);
+            }
+        }
+        self.now += 250;
+        self.serve();
+        self.advance_containers();
+        if let Some(watch) = &self.observer {
+            watch(self);
+        }
+    }
+
+    fn apply(&mut self, change: Change) {
+        let now = UnixMillis(self.now);
+        match change {
+            Change::Add { service_id, release_id, number, host_id, phase } => {
+                let (ms, random) = self.random();
+                let place = self.place_network();
+                let [a, b, c, _] = place.subnet.base.octets();
+                self.world.replicas.push(Replica {
+                    id: ReplicaId::generate(ms, random),
+                    service_id,
+                    release_id,
+                    host_id,
+                    number,
+                    phase,
+                    phase_since: now,
+                    addresses: vec![Address { network_id: place.id, ip: Ipv4Addr::new(a, b, c, self.next) }],
+                    created_at: now,
+                    report: None,
+                    reported_since: None,
+                });
+            }
+            Change::Phase { replica_id, phase } => {
+                let replica = self.world.replicas.iter_mut().find(|it| it.id == replica_id).unwrap();
+                assert!(phase > replica.phase, "a phase goes back");
+                if phase == Phase::Starting {
+                    // The container already exists and starts now.
+                    replica.created_at = now;
+                }
+                replica.phase = phase;
+                replica.phase_since = now;
+            }
+            Change::Adopt { replica_id, release_id } => {
+                self.world.replicas.iter_mut().find(|it| it.id == replica_id).unwrap().release_id =
+                    release_id;
+            }
+            Change::ReleaseSubnet { network_id, .. } => {
+                let left = self.world.networks.iter().find(|it| it.id == network_id).unwrap();
+                self.host.blocks.refused.push(left.subnet);
+                self.world.networks.retain(|it| it.id != network_id);
+            }
+            Change::PinImage { .. } | Change::RecordVolume { .. } => panic!("this host reports neither"),
+            Change::EndAdoption { .. } => panic!("this host has nothing to adopt"),
+            Change::Forget(id) => self.world.replicas.retain(|it| it.id != id),
+            Change::Item { service_id, outcome } => {
+                let deployment = self.world.deployment.as_mut().unwrap();
+                deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().outcome = outcome;
+            }
+            Change::Canary { service_id, stages } => {
+                let deployment = self.world.deployment.as_mut().unwrap();
+                deployment.items.iter_mut().find(|it| it.service_id == service_id).unwrap().canary = stages;
+            }
+            Change::Deployment { state, reason } => {
+                let deployment = self.world.deployment.as_mut().unwrap();
+                deployment.state = state;
+                deployment.reason = reason.or(deployment.reason.take());
+                if state == DeploymentState::Done {
+                    for item in &deployment.items {
+                        let service =
+                            self.world.services.iter_mut().find(|it| it.id == item.service_id).unwrap();
+                        service.current.clone_from(&item.to);
+                    }
+                }
+                if state.is_finished() {
+                    self.last = self.world.deployment.take();
+                }
+            }
+        }
+    }
+
+    /// Advances container states and reports them.
+    fn advance_containers(&mut self) {
+        if self.host.presence != Presence::Online || self.host.engine_down {
+            return;
+        }
+        if self.acknowledges {
+            self.host.routes = scheduler::desired::routes_of(&self.desired());
+            self.host.isolated = scheduler::desired::internal_networks(&self.desired());
+            let now = UnixMillis(self.now);
+            let drains = self.world.replicas.iter().filter(|it| it.phase == Phase::Draining);
+            self.host.drained = drains
+                .map(|it| (it.id.clone(), self.host.drained.get(&it.id).copied().unwrap_or(now)))
+                .collect();
+        }
+        self.reconcile_networks();
+        let (now, adopting) = (self.now, self.host.host.adopting);
+        let (releases, behaviors, networks) = (&self.world.releases, &self.behaviors, &self.engine);
+        for replica in &mut self.world.replicas {
+            let release = &releases[&replica.release_id];
+            let behavior = behaviors.get(&release.spec.container.image.short()).copied();
+            let age = now - replica.created_at.0;
+            let (behavior, age) =
+                if behavior == Some(Behavior::SlowPull) { (None, age - 300_000) } else { (behavior, age) };
+            let has_health_check = release.spec.container.health.is_some();
+            let has_networks = networks.has_all(&replica.addresses);
+            let behavior =
+                if has_networks || replica.has_container() { behavior } else { Some(Behavior::NoImage) };
+            let state = match (replica.phase, behavior) {
+                (Phase::Removing, _) if now - replica.phase_since.0 > 500 && !adopting => {
+                    (ReplicaState::Removed, HealthState::None, 0)
+                }
+                (_, Some(Behavior::Silent | Behavior::SlowPull)) => continue,
+                (_, Some(Behavior::NoImage)) => (ReplicaState::Failed, HealthState::None, 0),
+                (Phase::Preparing, _) => (ReplicaState::Creating, HealthState::None, 0),
+                (_, Some(Behavior::Job(_))) if age < 90_000 => (ReplicaState::Running, HealthState::None, 0),
+                (_, Some(Behavior::Job(_))) => (ReplicaState::Exited, HealthState::None, 0),
+                (_, Some(Behavior::Exits)) => {
+                    (ReplicaState::Restarting, HealthState::None, u64::try_from(age / 1000).unwrap())
+                }
+                (_, Some(Behavior::CrashesLate { restarted })) if restarted || age < 6000 => {
+                    (ReplicaState::Running, HealthState::None, u64::try_from(age / 6000).unwrap())
+                }
+                (_, Some(Behavior::CrashesLate { .. })) => (ReplicaState::Exited, HealthState::None, 0),
+                (_, Some(Behavior::NeverHealthy)) => (ReplicaState::Running, HealthState::Starting, 0),
+                (_, Some(Behavior::Unhealthy)) if age > 3000 => {
+                    (ReplicaState::Unhealthy, HealthState::Unhealthy, 0)
+                }
+                (_, Some(Behavior::Unhealthy)) => (ReplicaState::Running, HealthState::Starting, 0),
+                (_, None) if age < 500 => (ReplicaState::Creating, HealthState::None, 0),
+                (_, None) if !has_health_check => (ReplicaState::Running, HealthState::None, 0),
+                (_, None) if age < 2000 => (ReplicaState::Running, HealthState::Starting, 0),
+                (_, None) => (ReplicaState::Running, HealthState::Healthy, 0),
+            };
+            let created = replica.has_container() || (behavior != Some(Behavior::NoImage) && age >= 500);
+            let ids = (replica.id.clone(), replica.service_id.clone(), replica.release_id.clone());
+            let report = ReplicaReport {
+                container_id: created.then(|| replica.id.to_string()),
+                health: state.1,
+                restarts: state.2,
+                exit_code: match behavior {
+                    Some(Behavior::Job(code)) => Some(code),
+                    Some(Behavior::CrashesLate { .. }) => Some(3),
+                    _ => None,
+                },
+                ..ReplicaReport::new(ids, "", state.0)
+            };
+            if replica.report.as_ref() != Some(&report) {
+                replica.report = Some(report);
+                replica.reported_since = Some(UnixMillis(now));
+            }
+        }
+    }
+
+    pub(crate) fn steps(&mut self, count: u32) {
+        (0..count).for_each(|_| self.tick());
+    }
+
+    pub(crate) fn run_until(&mut self, done: impl Fn(&Self) -> bool) {
+        for _ in 0..4000 {
+            if done(self) {
+                return;
+            }
+            self.tick();
+        }
+        panic!("it does not come to an end: {:#?}", self.world);
+    }
+
+    pub(crate) fn finish(&mut self) {
+        self.run_until(|sim| sim.world.deployment.is_none());
+        self.observer = None;
+        self.run_until(|sim| sim.world.replicas.iter().all(|it| it.phase == Phase::Serving));
+        self.steps(40);
+    }
+
+    pub(crate) fn state(&self) -> DeploymentState {
+        self.last.as_ref().unwrap().state
+    }
+
+    pub(crate) fn reason(&self) -> String {
+        self.last.as_ref().unwrap().reason.clone().unwrap_or_default()
+    }
+
+    fn replicas_of(&self, service: &str) -> impl Iterator<Item = &Replica> {
+        let id = self.world.service(service).map(|it| it.id.clone());
+        self.world.replicas.iter().filter(move |it| Some(&it.service_id) == id.as_ref())
+    }
+
+    /// Counts replicas whose container is running or should be.
+    pub(crate) fn count(&self, service: &str) -> usize {
+        let is_preparing = |it: &Replica| it.phase == Phase::Preparing;
+        self.replicas_of(service)
+            .filter(|it| it.state() != ReplicaState::Removed && !is_preparing(it))
+            .count()
+    }
+
+    /// Counts replicas of an image that have a container in any state.
+    pub(crate) fn created(&self, service: &str, image: &str) -> usize {
+        let has_image =
+            |it: &&Replica| self.world.releases[&it.release_id].spec.container.image.short() == image;
+        self.replicas_of(service).filter(has_image).filter(|it| it.has_container()).count()
+    }
+
+    pub(crate) fn serving(&self, service: &str) -> usize {
+        self.replicas_of(service).filter(|it| it.phase == Phase::Serving && it.is_ready()).count()
+    }
+
+    pub(crate) fn ids(&self, service: &str) -> Vec<ReplicaId> {
+        self.replicas_of(service).map(|it| it.id.clone()).collect()
+    }
+
+    pub(crate) fn images(&self, service: &str) -> Vec<String> {
+        self.replicas_of(service)
+            .map(|it| self.world.releases[&it.release_id].spec.container.image.short())
+            .collect()
+    }
+
+    /// The images of replicas in a phase.
+    pub(crate) fn images_in(&self, service: &str, phase: Phase) -> Vec<String> {
+        let image = |it: &Replica| self.world.releases[&it.release_id].spec.container.image.short();
+        self.replicas_of(service).filter(|it| it.phase == phase).map(image).collect()
+    }
+
+    pub(crate) fn is_deploying(&self) -> bool {
+        self.world.deployment.is_some()
+    }
+
+    /// Adds a mount of an unplaced volume to the service's releases.
+    pub(crate) fn mount_unplaced_volume(&mut self, service: &str, volume: &str) {
+        let id = self.world.service(service).unwrap().id.clone();
+        for release in self.world.releases.values_mut().filter(|it| it.service_id == id) {
+            release.spec.container.mounts.push(mount(volume));
+        }
+    }
+
+    pub(crate) fn phase(&self, id: &ReplicaId) -> Phase {
+        self.world.replica(id).unwrap().phase
+    }
+
+    pub(crate) fn in_phase(&self, phase: Phase) -> usize {
+        self.world.replicas.iter().filter(|it| it.phase == phase).count()
+    }
+
+    pub(crate) fn desired(&self) -> DesiredState {
+        desired_state(&HostWorld {
+            host: &self.host.host,
+            epoch: "e",
+            generation: 1,
+            projects: std::slice::from_ref(&self.world),
+            files: &BTreeMap::new(),
+            registries: &[],
+            unknown: 0,
+        })
+    }
+
+    pub(crate) fn assert_converged(&self) {
+        for service in &self.world.services {
+            let release = service.current.as_ref().map(|id| &self.world.releases[id]);
+            let expected = release.map_or(0, |it| it.spec.scale.count());
+            assert_eq!(self.replicas_of(&service.name).count(), expected as usize, "{}", service.name);
+            for replica in self.replicas_of(&service.name) {
+                let actual = &self.world.releases[&replica.release_id];
+                assert_eq!(Some(&actual.container_hash), release.map(|it| &it.container_hash));
+            }
+        }
+    }
+}
