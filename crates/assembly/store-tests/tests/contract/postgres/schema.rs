@@ -60,7 +60,10 @@ async fn both_databases_have_the_same_columns_and_postgresql_accepts_every_const
     assert_eq!(in_postgres, in_sqlite);
 
     let mut statements = Vec::new();
-    collect_statements(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut statements);
+    for store in ["base/store", "fleet/fleet-store", "hosting/hosting-store"] {
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../{store}/src"));
+        collect_statements(&sources, &mut statements);
+    }
     assert!(statements.len() > 300, "{}", statements.len());
     let mut script = String::new();
     for (number, sql) in statements.iter().enumerate() {
