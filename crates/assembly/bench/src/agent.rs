@@ -8,8 +8,7 @@ use anyhow::{Context, bail, ensure};
 use super::message::{Kind, MessageEncoder, MessageTemplate, Profile};
 use super::stream::{ReadBuffer, Stream};
 use super::target::Target;
-use crate::response as answer;
-use crate::response::ResponseError;
+use crate::response::{self, ResponseError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
@@ -139,8 +138,8 @@ impl Agent {
             [0, message @ ..] => message,
             _ => return Err(ResponseError::Malformed.into()),
         };
-        answer::check(message, &self.encoder.uid)?;
-        let hash = answer::offered(message)?.map(<[u8]>::to_vec);
+        response::check(message, &self.encoder.uid)?;
+        let hash = response::offered(message)?.map(<[u8]>::to_vec);
         self.inbox.consume(payload.end);
         Ok(hash)
     }
@@ -211,7 +210,7 @@ impl Agent {
                 if let Some(payload) = self.frame().await? {
                     let uid = self.encoder.uid;
                     let checked = match &self.inbox.unread()[payload.clone()] {
-                        [0, message @ ..] => answer::check(message, &uid),
+                        [0, message @ ..] => response::check(message, &uid),
                         _ => Err(ResponseError::Malformed),
                     };
                     self.inbox.consume(payload.end);
@@ -282,11 +281,11 @@ impl Agent {
         }
         let body = &self.inbox.unread()[..length];
         let checked = match (status, is_gzip) {
-            (200, false) => answer::check(body, &self.encoder.uid),
+            (200, false) => response::check(body, &self.encoder.uid),
             (200, true) => {
                 let mut plain = Vec::new();
                 flate2::read::GzDecoder::new(body).take(MAX_RESPONSE_BYTES as u64).read_to_end(&mut plain)?;
-                answer::check(&plain, &self.encoder.uid)
+                response::check(&plain, &self.encoder.uid)
             }
             (other, _) => Err(ResponseError::Status(other)),
         };

@@ -18,7 +18,7 @@ use super::{
     table::{self, Outcome},
 };
 
-/// What to compare.
+/// Arguments of `muster bench compare`.
 #[derive(Debug, clap::Args)]
 pub(super) struct CompareArgs {
     /// Baseline server binary; must print `listening on ADDRESS` and serve /v1/opamp

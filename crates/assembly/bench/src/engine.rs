@@ -11,7 +11,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where both measure.
+/// Flags shared by `muster bench reconcile` and `muster bench start`.
 #[derive(Debug, clap::Args)]
 struct EngineArgs {
     /// Container engine socket
@@ -25,7 +25,7 @@ struct EngineArgs {
     quick: bool,
 }
 
-/// What to measure.
+/// Arguments of `muster bench reconcile`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ReconcileArgs {
     #[command(flatten)]
@@ -38,7 +38,7 @@ pub(super) struct ReconcileArgs {
     seconds: u32,
 }
 
-/// What to measure.
+/// Arguments of `muster bench start`.
 #[derive(Debug, clap::Args)]
 pub(super) struct StartArgs {
     #[command(flatten)]

@@ -58,7 +58,7 @@ mod most {
     pub(super) const PUSH_S: f64 = 10.0;
 }
 
-/// What to measure.
+/// Arguments of `muster bench hosts`.
 #[derive(Debug, clap::Args)]
 pub(super) struct HostsArgs {
     /// Number of simulated hosts

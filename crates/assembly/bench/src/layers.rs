@@ -29,7 +29,7 @@ pub(super) struct LayersArgs {
     json: bool,
 }
 
-/// What one agent costs the server.
+/// The server's resource usage per agent.
 #[derive(Debug, serde::Serialize)]
 struct Cost {
     cpu_micros_per_offer: f64,

@@ -73,13 +73,13 @@ enum Command {
     Start(engine::StartArgs),
     /// Execute a command that terminates when the benchmark exits
     #[command(hide = true)]
-    Held(process::HeldArgs),
+    Held(process::PdeathsigArgs),
     /// Keep agents connected for the cluster benchmark
     #[command(hide = true)]
     Generator(generator::GeneratorArgs),
 }
 
-/// One kind of load.
+/// Arguments of `muster bench load`.
 #[derive(Debug, clap::Args)]
 struct LoadArgs {
     #[arg(value_enum)]

@@ -1,4 +1,5 @@
-//! `muster bench list`: the latency of agent lists with three filters, and within scopes, over a large inventory, on each database.
+//! `muster bench list`: the latency of agent lists with three filters, and within scopes, over a large inventory,
+//! on each database.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -21,13 +21,13 @@ const SETTINGS: [&str; 3] = ["shared_buffers=1GB", "max_wal_size=4GB", "unix_soc
 pub(super) struct Postgres {
     server: Server,
     url: String,
-    _data: Folder,
+    _data: TempDir,
 }
 
 #[derive(Debug)]
-struct Folder(PathBuf);
+struct TempDir(PathBuf);
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -35,7 +35,7 @@ impl Drop for Folder {
 
 impl Postgres {
     pub(super) fn start(muster: &Path) -> anyhow::Result<Self> {
-        let data = Folder(temporary_folder()?);
+        let data = TempDir(temporary_folder()?);
         let password = format!("{:016x}{:016x}", getrandom::u64()?, getrandom::u64()?);
         let password_file = data.0.join("password");
         fs::write(&password_file, &password)?;

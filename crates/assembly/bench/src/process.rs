@@ -9,9 +9,9 @@ use std::{fs, time::Duration};
 use anyhow::Context;
 use nix::{time::ClockId, unistd::Pid};
 
-/// A program that is to end with the process that started it.
+/// A command that is killed when its parent process exits.
 #[derive(Debug, clap::Args)]
-pub(super) struct HeldArgs {
+pub(super) struct PdeathsigArgs {
     /// Parent PID
     parent: i32,
     /// Command and arguments
@@ -36,7 +36,7 @@ pub(super) fn kill_with_parent(command: &Command) -> anyhow::Result<Command> {
 }
 
 /// The child side of `kill_with_parent`.
-pub(super) fn exec_with_pdeathsig(args: &HeldArgs) -> anyhow::Result<()> {
+pub(super) fn exec_with_pdeathsig(args: &PdeathsigArgs) -> anyhow::Result<()> {
     #[cfg(target_os = "linux")]
     nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)?;
     // The parent may have exited before the signal was set.

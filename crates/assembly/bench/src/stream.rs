@@ -58,12 +58,12 @@ impl ReadBuffer {
 
     /// Reads more bytes. End of stream is always unexpected, and so an error. Cancel safe.
     pub(super) async fn fill(&mut self, stream: &mut Stream) -> io::Result<()> {
-        const ROOM: usize = 512;
-        if self.bytes.len() - self.end < ROOM / 2 {
+        const GROWTH_STEP: usize = 512;
+        if self.bytes.len() - self.end < GROWTH_STEP / 2 {
             self.bytes.copy_within(self.start..self.end, 0);
             self.end -= self.start;
             self.start = 0;
-            self.bytes.resize(self.end + ROOM, 0);
+            self.bytes.resize(self.end + GROWTH_STEP, 0);
         }
         match stream.read(&mut self.bytes[self.end..]).await? {
             0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server closed the connection")),

@@ -78,7 +78,7 @@ pub enum ArchiveError {
     /// The key file is missing or does not match.
     #[error(transparent)]
     Key(#[from] server_base::secrets::KeyError),
-    /// The flags do not lead to an installation.
+    /// The installation cannot be located from the flags.
     #[error(transparent)]
     Locate(#[from] crate::LocateError),
     /// The restored data cannot be copied to PostgreSQL or the blob store.

@@ -16,7 +16,7 @@ use crate::config::{DatabaseUrl, Storage};
 /// The marker file, which holds the database URL without its password.
 pub(crate) const POSTGRES_MARKER: &str = "uses-postgresql";
 
-/// Why the flags do not lead to an installation.
+/// An error locating an installation from the flags.
 #[derive(Debug, thiserror::Error)]
 pub enum LocateError {
     /// The data directory belongs to a PostgreSQL installation.
@@ -106,7 +106,7 @@ pub(crate) fn mark(data_dir: &Path, url: &DatabaseUrl) -> io::Result<()> {
     write_atomically(&data_dir.join(POSTGRES_MARKER), format!("{url}\n").as_bytes(), 0o644)
 }
 
-/// Replaces a file, which is never seen half written.
+/// Replaces a file atomically.
 pub(crate) fn write_atomically(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(path))?;
     file.write_all(content)?;

@@ -1,5 +1,5 @@
 //! Opens the sockets. The OpAMP port has one socket for each thread that serves it (SO_REUSEPORT), so that the
-//! kernel spreads agents over the threads and no thread takes work from another.
+//! kernel spreads agents over the threads and no work stealing is needed.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};

@@ -62,7 +62,7 @@ pub enum SetupError {
     /// The cluster's certificates cannot be generated.
     #[error(transparent)]
     ClusterTls(#[from] server_base::cluster::TlsError),
-    /// The flags do not lead to this installation's database.
+    /// The flags do not point to this installation's database.
     #[error(transparent)]
     Locate(#[from] LocateError),
     /// The blob store is not this installation's.
@@ -77,7 +77,7 @@ pub enum SetupError {
     /// The certificate authority cannot be used.
     #[error(transparent)]
     Ca(#[from] CaError),
-    /// The certificate in files cannot be used.
+    /// The user-supplied certificate cannot be used.
     #[error(transparent)]
     Files(#[from] FilesError),
     /// A password cannot be hashed.

@@ -59,7 +59,7 @@ fn with_negative_numbers(command: clap::Command) -> clap::Command {
     command.mut_args(allow).mut_subcommands(with_negative_numbers)
 }
 
-/// What to do.
+/// Top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run the server
@@ -227,7 +227,7 @@ pub(crate) struct ServerArgs {
     pub(crate) max_admissions: u64,
 }
 
-/// What `server` and `dev` share.
+/// Flags shared by `muster server` and `muster dev`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CommonArgs {
     /// Encryption key for secrets; keep it out of backups; required with PostgreSQL [default: master.key in the data directory]
@@ -309,7 +309,7 @@ pub(crate) struct AdminArgs {
     pub(crate) verb: AdminVerb,
 }
 
-/// What to do at the machine.
+/// Subcommands of `muster admin`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminVerb {
     /// Reset a user's password, print it and end the user's sessions

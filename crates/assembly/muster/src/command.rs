@@ -1,4 +1,5 @@
-//! Operator commands. Each calls a server's API, except `admin`, which works directly on the stored data.
+//! Commands that act on this machine: `admin`, `agent`, `backup`, `restore`, `doctor`, `supervisor`, `completion` and
+//! `version`.
 
 mod admin;
 #[cfg(target_os = "linux")]

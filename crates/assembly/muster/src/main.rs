@@ -1,5 +1,6 @@
 //! The `muster` binary: `muster server`, `muster dev`, and the operator commands, which call a server's API. Start with
-//! `cli` (all commands and flags) and `failure` (exit codes); each command has its own module.
+//! `cli` (all commands and flags) and `cli_base::failure` (exit codes). The operator commands are implemented in
+//! `cli-base`, `fleet-cli` and `hosting-cli`.
 
 mod cli;
 mod command;

@@ -123,7 +123,7 @@ impl Client {
         change: &ChangeHost,
     ) -> Result<Host, ClientError> {
         let call = (Method::PATCH, &*host_path(host));
-        self.exchange(call, if_match, Some(change)).await.map(|answer| answer.value)
+        self.exchange(call, if_match, Some(change)).await.map(|response| response.value)
     }
 
     /// `DELETE /hosts/{host}`. With `force`, removes the host even if workloads are assigned to it.
@@ -405,7 +405,7 @@ impl Client {
         call: (Method, &str),
         body: Option<&B>,
     ) -> DeploymentResult {
-        self.exchange(call, None, body).await.map(|answer| answer.value)
+        self.exchange(call, None, body).await.map(|response| response.value)
     }
 
     async fn put<B: serde::Serialize>(&self, path: &str, body: &B) -> Result<(), ClientError> {

@@ -1,4 +1,4 @@
-//! Calls for packages.
+//! Client methods for packages.
 
 use reqwest::Method;
 

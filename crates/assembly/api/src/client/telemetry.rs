@@ -20,7 +20,7 @@ impl Client {
         patch: &StagedPatch,
     ) -> Result<Assignment, ClientError> {
         let path = format!("/assignments/{}", path_part(id));
-        self.exchange((Method::PATCH, &path), if_match, Some(patch)).await.map(|answer| answer.value)
+        self.exchange((Method::PATCH, &path), if_match, Some(patch)).await.map(|response| response.value)
     }
 
     /// `POST /assignments/{id}/revision`, with a strategy.
@@ -35,7 +35,7 @@ impl Client {
     /// `POST /assignments/{id}/approve`.
     pub async fn approve_stage(&self, id: &str, if_match: Option<&str>) -> Result<Assignment, ClientError> {
         let path = format!("/assignments/{}/approve", path_part(id));
-        self.exchange((Method::POST, &path), if_match, None::<&()>).await.map(|answer| answer.value)
+        self.exchange((Method::POST, &path), if_match, None::<&()>).await.map(|response| response.value)
     }
 
     /// `GET /assignments/{id}/timeline`.

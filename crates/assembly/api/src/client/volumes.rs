@@ -1,4 +1,4 @@
-//! Calls for volumes, backups and restores.
+//! Client methods for volumes, backups and restores.
 
 use reqwest::Method;
 

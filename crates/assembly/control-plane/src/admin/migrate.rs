@@ -51,7 +51,7 @@ pub enum MigrateError {
     /// The data directory cannot be used.
     #[error("--data-dir: cannot use {}", .0.display())]
     Directory(PathBuf, #[source] io::Error),
-    /// The flags do not lead to an installation.
+    /// The installation cannot be located from the flags.
     #[error(transparent)]
     Locate(#[from] LocateError),
     /// The blob store is not this installation's.

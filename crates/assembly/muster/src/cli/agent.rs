@@ -11,7 +11,7 @@ pub(crate) struct AgentArgs {
     pub(crate) verb: AgentVerb,
 }
 
-/// What to do on this machine.
+/// Subcommands of `muster agent`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AgentVerb {
     /// Join this machine to a control plane as a host; `muster hosts add` prints the full command
@@ -34,7 +34,7 @@ pub(crate) enum AgentVerb {
     Leave(LeaveArgs),
 }
 
-/// Where the agent keeps its things.
+/// Paths and settings shared by the `muster agent` subcommands.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HostAgentArgs {
     /// Host identity file

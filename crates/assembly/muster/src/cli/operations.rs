@@ -98,7 +98,7 @@ pub(crate) struct BlobStoreArg {
     pub(crate) blob_store: Option<String>,
 }
 
-/// Where an installation is stored, if not in its data directory.
+/// Flags that select an external database and blob store.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct StorageArgs {
     #[command(flatten)]

@@ -19,7 +19,7 @@ const WARNING_CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// Clock skew above this makes new certificates and sessions appear not yet valid.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
-/// What `-o json` prints.
+/// The output of `-o json`.
 #[derive(Serialize)]
 struct Report<'a> {
     ok: bool,

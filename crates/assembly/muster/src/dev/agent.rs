@@ -12,7 +12,7 @@ use opamp_client::{Client, Event, FileStorage, RemoteConfig, Storage};
 use opamp_proto::agent::Saved;
 use opamp_proto::wire::{AgentConfigFile, AgentConfigMap};
 
-use super::demo_health as breath;
+use super::demo_health;
 
 /// Interval between health reports.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(10);
@@ -72,7 +72,7 @@ pub(super) async fn run(url: &str, token: &str, state: &Path) {
         .attribute("host.name", hostname())
         .attribute("process.runtime.name", "muster dev")
         .bearer_token(token)
-        .health(breath::health(started))
+        .health(demo_health::health(started))
         .effective_config(config(CONFIG))
         .accept_remote_config()
         .storage(IdentityOnlyStorage(FileStorage::new(state)));
@@ -86,7 +86,7 @@ pub(super) async fn run(url: &str, token: &str, state: &Path) {
     let mut clock = tokio::time::interval(HEALTH_INTERVAL);
     loop {
         tokio::select! {
-            _ = clock.tick() => client.set_health(breath::health(started)),
+            _ = clock.tick() => client.set_health(demo_health::health(started)),
             event = events.next() => match event {
                 Some(event) => handle_event(&client, event),
                 None => return,

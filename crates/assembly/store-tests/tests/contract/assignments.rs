@@ -72,8 +72,8 @@ async fn an_assignment_with_its_grants_survives_a_restart() {
     let expected = [1, 2].map(|n| (created.id, uid(n), grant(config.latest.id)));
     assert_eq!(grants, expected);
 
-    let forgive = AssignmentChange { ignore_failures: vec![uid(1)], ..AssignmentChange::of(changed) };
-    let changed = world.store.change_assignment(forgive, entry()).await.unwrap().unwrap();
+    let ignore_failure = AssignmentChange { ignore_failures: vec![uid(1)], ..AssignmentChange::of(changed) };
+    let changed = world.store.change_assignment(ignore_failure, entry()).await.unwrap().unwrap();
     assert_eq!(world.store.grants().await.unwrap().iter().filter(|(.., grant)| grant.forgiven).count(), 1);
     let settle = AssignmentChange { settle: true, ..AssignmentChange::of(changed) };
     world.store.change_assignment(settle, entry()).await.unwrap().unwrap();

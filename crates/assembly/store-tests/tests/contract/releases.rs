@@ -172,9 +172,9 @@ async fn retention_keeps_running_recent_and_rollback_releases_and_deployments() 
 }
 
 /// Reverses the text, and uses its name as the key ID.
-struct Reversing;
+struct ReversingCipher;
 
-impl Cipher for Reversing {
+impl Cipher for ReversingCipher {
     fn seal(&self, name: &str, text: &[u8]) -> Option<SealedSecret> {
         Some(SealedSecret { key_id: name.to_owned(), ciphertext: text.iter().rev().copied().collect() })
     }
@@ -194,7 +194,7 @@ async fn sealing_plain_releases_keeps_their_specifications_and_hashes() {
     begin(store, &web(), 0, false, release).await;
     let plain = store.releases(web().id, 9).await.unwrap();
     for _ in 0..2 {
-        store.seal_projects(Reversing).await.unwrap();
+        store.seal_projects(ReversingCipher).await.unwrap();
         assert_eq!(store.releases(web().id, 9).await.unwrap(), plain);
     }
     // This rewrites the first release's plain part.

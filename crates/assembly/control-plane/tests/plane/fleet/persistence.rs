@@ -27,8 +27,8 @@ async fn s9_agents_tokens_and_logins_survive_a_restart() {
     let authorization = format!("Bearer {token}");
     let mut socket = Connection::websocket(world.opamp, &[("authorization", &authorization)]).await;
     // The new server knows the row but not the session: it asks for the full state once.
-    let answer = socket.round_trip(&heartbeat(1, 5)).await;
-    assert_eq!(answer.flags & 1, 1);
+    let response = socket.round_trip(&heartbeat(1, 5)).await;
+    assert_eq!(response.flags & 1, 1);
     let full_again = opamp_proto::wire::AgentToServer { sequence_num: 6, ..full_report(1) };
     assert_eq!(socket.round_trip(&full_again).await.flags & 1, 0);
     agent_when(&admin, 1, "the agent again", |agent| agent.summary.state == "connected").await;

@@ -1,5 +1,5 @@
 //! The server as the destination of agents' own metrics: the offer, authorization, and the pipeline graph. The gate
-//! itself is tested on a virtual clock in `model`, and with real Collectors in interop/tests/test_rollouts.py.
+//! itself is tested on a virtual clock in `fleet-model`, and with real Collectors in interop/tests/test_rollouts.py.
 
 use opamp_proto::wire::{self, AgentCapabilities as Bit, Message};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
