@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 
 use crate::complete::{Noun, names};
 
-/// Flags that can stand anywhere on the command line.
+/// Global flags, accepted by every subcommand.
 #[derive(Debug, Clone, Args)]
 pub struct Global {
     /// Enable debug output: server debug logs, or client requests and responses (secrets masked)
@@ -27,7 +27,7 @@ pub fn count(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| "it must be a whole number, 0 or more".to_owned())
 }
 
-/// Which server to talk to.
+/// Server connection flags.
 #[derive(Debug, Clone, Args)]
 pub struct Connection {
     /// Server URL [default: from the current context]
@@ -72,7 +72,7 @@ pub struct WhoamiArgs {
     pub(crate) connection: Connection,
 }
 
-/// Whether a change is made, asked about, or only shown.
+/// Confirmation and dry-run flags.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Consent {
     /// Skip the confirmation prompt
@@ -83,7 +83,7 @@ pub struct Consent {
     pub dry_run: bool,
 }
 
-/// How to print.
+/// Output flags.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Output {
     /// Output format
@@ -91,7 +91,7 @@ pub struct Output {
     pub format: Format,
 }
 
-/// A way to print.
+/// An output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
     /// Human-readable table; layout may change

@@ -1,4 +1,4 @@
-//! Shell completion. Commands and flags come from `cli`; resource names come from the server that the command would
+//! Shell completion. Commands and flags come from clap; resource names come from the server that the command would
 //! use, with a short timeout. Errors are ignored and yield no candidates.
 
 use std::ffi::OsStr;

@@ -1,5 +1,5 @@
 //! Typed agent attributes (S5), converted losslessly from `AgentDescription`. `crate::selector` matches them and
-//! `store` indexes them.
+//! `fleet-store` indexes them.
 
 use std::fmt::{self, Write as _};
 

@@ -1,5 +1,5 @@
 //! Attribute selectors in the syntax of Kubernetes label selectors: `service.name=otelcol,env in
-//! (prod,staging),!drained`. The same syntax tree is evaluated in memory here and in SQL by `store`, where a property
+//! (prod,staging),!drained`. The same syntax tree is evaluated in memory here and in SQL by `fleet-store`; a property
 //! test checks that the two agree. The parser is in `parse`.
 
 use std::fmt;

@@ -1,5 +1,5 @@
 //! Closed sets of names, such as states and kinds. Each is defined once with `states!`, here or beside its logic, and
-//! `api` publishes it in the OpenAPI document, from which the console's types are generated.
+//! the API crates publish it in the OpenAPI document, from which the console's types are generated.
 
 /// Defines enums whose variants have names in the API.
 #[macro_export]

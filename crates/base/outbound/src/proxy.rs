@@ -48,7 +48,7 @@ impl Proxy {
             Some(intercept) if intercept.uri().scheme_str() == Some("http") => {
                 Ok(Some(Self { intercept, target, headers: HeaderMap::new(), from_env: true }))
             }
-            // The matcher answers `None` for an exempt server and for an invalid URL; a valid URL tells them apart.
+            // The matcher returns `None` for an exempt server and for an invalid URL; a valid URL tells them apart.
             None if through("http://proxy.invalid").is_none() => Ok(None),
             _ => Err(format!(
                 "unsupported HTTPS_PROXY: use http://[USER:PASSWORD@]HOST:PORT, or add {host} to NO_PROXY"

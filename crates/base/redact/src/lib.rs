@@ -2,7 +2,7 @@
 //! nothing is parsed and re-serialised: the text keeps its layout, and only the spans of secret values are replaced.
 //!
 //! `lines` scans YAML block style, `flow` YAML flow style and JSON, `xml` tags, and `directives` other line-based
-//! formats. `names` decides which keys are secret. `anywhere` is the fallback for patterns that reveal a secret in any
+//! formats. `names` decides which keys are secret. `patterns` is the fallback for text that reveals a secret in any
 //! context, and `aliases` follows YAML aliases to their anchors. Malformed input is never an error. Secrets under keys
 //! that do not look sensitive are not detected.
 

@@ -1,5 +1,5 @@
 //! User authentication: passwords, sessions, CSRF tokens and login throttling. For agent credentials, see
-//! `opamp::credentials`.
+//! `fleet_core::enrolment::credentials`.
 
 mod access;
 mod origin;

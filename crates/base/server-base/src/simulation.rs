@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::lock;
 
-/// Saves a real server from taking the lock.
+/// Lets a production server skip the lock.
 static IN_USE: AtomicBool = AtomicBool::new(false);
 static RUNTIMES: Mutex<Vec<(Id, Arc<Simulation>)>> = Mutex::new(Vec::new());
 

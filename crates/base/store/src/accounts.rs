@@ -11,7 +11,7 @@ use crate::sql::{Connection, OptionalExtension, Row};
 use crate::store::Store;
 use crate::version::Expected;
 use crate::writer::{Db, Durability};
-use crate::{api_tokens, idempotency as answers, value};
+use crate::{api_tokens, idempotency, value};
 
 /// A user to create.
 #[derive(Clone, PartialEq, Eq)]
@@ -168,7 +168,7 @@ impl Store {
             expected.check(before.version, "the user")?;
             api_tokens::revoke_all_of(db, &name, entry.at)?;
             revoke_join_tokens(db, &name, &entry)?;
-            answers::forget_user(db.conn, before.id)?;
+            idempotency::forget_user(db.conn, before.id)?;
             db.conn.execute("DELETE FROM session WHERE account_id = ?1", [before.id.0])?;
             db.conn.execute("DELETE FROM account WHERE id = ?1", [before.id.0])?;
             ensure_admin_remains(db.conn)?;

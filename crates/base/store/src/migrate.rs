@@ -1,5 +1,5 @@
 //! Schema migrations. An existing database is backed up first, and a newer schema is rejected. Every released schema
-//! has a fixture in `tests/fixtures` that later builds must open.
+//! has a fixture in `store-tests/tests/fixtures` that later builds must open.
 
 use std::path::Path;
 

@@ -21,7 +21,7 @@ pub struct OpenOptions {
     pub max_size: Option<u64>,
     /// How long a write waits for another process that holds the database.
     pub busy_timeout: Duration,
-    /// Whether calls block their thread until they are answered. A paused clock would otherwise skip ahead while a
+    /// Whether calls block their thread until they complete. A paused clock would otherwise skip ahead while a
     /// task waits for the database.
     pub blocks_caller: bool,
 }

@@ -161,7 +161,7 @@ impl Flows {
                     .is_some_and(|(_, until)| until > SystemTime::now());
                 self.renewal_check = now
                     + if valid {
-                        certificate::hold_off(state, SystemTime::now())
+                        certificate::next_check_in(state, SystemTime::now())
                     } else {
                         certificate::RETRY_INTERVAL
                     };
@@ -217,7 +217,7 @@ impl Flows {
             tracing::info!("connection settings applied");
             self.accepted.send_replace(routes);
             if reconnected {
-                self.renewal_check = now + certificate::hold_off(state, SystemTime::now());
+                self.renewal_check = now + certificate::next_check_in(state, SystemTime::now());
             }
         } else {
             tracing::warn!(reason = status.error_message, "connection settings rejected");

@@ -146,7 +146,7 @@ impl<H: Handler> Agent<H> {
         !self.lock().ended
     }
 
-    /// Returns when the server last heard from the agent.
+    /// Returns when the agent was last seen.
     pub fn last_heard(&self) -> SystemTime {
         self.clock.wall(Moment(self.last_seen.load(Ordering::Relaxed)))
     }

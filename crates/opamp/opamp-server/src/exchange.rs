@@ -33,7 +33,7 @@ pub(crate) struct Channel<H: Handler> {
 /// The result of handling a message.
 pub(crate) enum Outcome {
     /// Processed.
-    Answer {
+    Response {
         /// The encoded reply.
         bytes: Bytes,
         /// The session's next deadline.
@@ -186,12 +186,12 @@ impl<H: Handler> Channel<H> {
         Some(self.respond(now, agent, live, received))
     }
 
-    /// Passes a message's requests to the application, and answers it.
+    /// Passes a message's requests to the application, and responds to it.
     fn serve(&mut self, agent: &Arc<Agent<H>>, requests: Requests, received: Received) -> Outcome {
         let Err(reason) = requests.dispatch(&self.shared.handler, agent, received) else {
             return self.respond(self.shared.clock.now(), agent, agent.lock(), received);
         };
-        // An error excludes all other fields (ERR-1), so the regular answer follows separately.
+        // An error excludes all other fields (ERR-1), so the regular response follows separately.
         if let Some(outbox) = &self.outbox {
             outbox.push(agent.instance_uid());
         }
@@ -236,7 +236,7 @@ impl<H: Handler> Channel<H> {
         if received.disconnected {
             self.detach(agent, Disconnect::Goodbye);
         }
-        Outcome::Answer { bytes: self.encode_reply(agent, &reply), wake }
+        Outcome::Response { bytes: self.encode_reply(agent, &reply), wake }
     }
 
     /// Encodes a reply and notifies the application.
@@ -426,7 +426,7 @@ impl<H: Handler> Channel<H> {
             capabilities: self.shared.settings.session.announced().bits(),
             ..Default::default()
         };
-        Outcome::Answer { bytes: self.encode(&response), wake: None }
+        Outcome::Response { bytes: self.encode(&response), wake: None }
     }
 
     fn rename_reply(&self, uid: InstanceUid, new: InstanceUid) -> Outcome {
@@ -436,7 +436,7 @@ impl<H: Handler> Channel<H> {
             renamed_to: Some(new),
             ..acknowledge(uid)
         };
-        Outcome::Answer { bytes: response.encode(self.outbox.is_some()), wake: None }
+        Outcome::Response { bytes: response.encode(self.outbox.is_some()), wake: None }
     }
 
     /// Encodes a message for this transport.

@@ -46,7 +46,7 @@ where
     let hint = header_uid(&head.headers);
     channel.flow().received(message.len());
     let body = match channel.handle(&message, hint).await {
-        Outcome::Answer { bytes, wake: _ } => bytes,
+        Outcome::Response { bytes, wake: _ } => bytes,
         Outcome::BadRequest(error_response) => {
             channel.shared.traffic.refused(Reason::BadRequest).add(1);
             channel.encode(&error_response)

@@ -22,16 +22,18 @@ where
     F: Fn(&Arc<Agent<H>>) + Clone + Send + 'static,
 {
     let (runtimes, pollers) = group_by_runtime(agents);
-    let tasks: Vec<_> =
-        runtimes.into_iter().map(|(runtime, agents)| runtime.spawn(walk(agents, visit.clone()))).collect();
-    walk(pollers, visit).await;
+    let tasks: Vec<_> = runtimes
+        .into_iter()
+        .map(|(runtime, agents)| runtime.spawn(visit_each(agents, visit.clone())))
+        .collect();
+    visit_each(pollers, visit).await;
     for task in tasks {
         // If a runtime has shut down, its connections are gone and there is nothing left to visit.
         let _ = task.await;
     }
 }
 
-async fn walk<H: Handler>(agents: AgentList<H>, visit: impl Fn(&Arc<Agent<H>>)) {
+async fn visit_each<H: Handler>(agents: AgentList<H>, visit: impl Fn(&Arc<Agent<H>>)) {
     for batch in agents.chunks(BATCH_SIZE) {
         batch.iter().for_each(&visit);
         yield_now().await;

@@ -1,4 +1,4 @@
-//! Client methods for users and API tokens, with their scopes.
+//! Client method for the caller's scope.
 
 use super::{Client, ClientError};
 use crate::scopes::SessionScope;

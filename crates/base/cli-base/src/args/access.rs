@@ -12,7 +12,7 @@ pub struct UsersArgs {
     pub(crate) verb: UsersVerb,
 }
 
-/// What to do with users.
+/// Subcommands of `muster users`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum UsersVerb {
     /// List users
@@ -175,7 +175,7 @@ pub struct ApiTokensArgs {
     pub(crate) verb: ApiTokensVerb,
 }
 
-/// What to do with API tokens.
+/// Subcommands of `muster api-tokens`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ApiTokensVerb {
     /// List your API tokens, or all users' tokens if you are an admin
@@ -268,7 +268,7 @@ pub struct AuditArgs {
     pub(crate) connection: Connection,
 }
 
-/// What the file looks like.
+/// File format of an audit log export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ExportFormat {
     /// Comma-separated values, for spreadsheets

@@ -16,7 +16,7 @@ pub struct AlertsArgs {
     pub(crate) common: Common,
 }
 
-/// The flags of every command that prints something.
+/// Output and connection flags shared by the alert commands.
 #[derive(Debug, Args)]
 pub(crate) struct Common {
     #[command(flatten)]
@@ -25,7 +25,7 @@ pub(crate) struct Common {
     pub(crate) connection: Connection,
 }
 
-/// What to do with alerts.
+/// Subcommands of `muster alerts`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertsVerb {
     /// List firing and pending alerts (the default)
@@ -106,7 +106,7 @@ pub(crate) struct RuleArgs {
     pub(crate) common: Common,
 }
 
-/// What to do with channels.
+/// Subcommands of `muster alerts channels`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChannelsVerb {
     /// List channels and their delivery errors

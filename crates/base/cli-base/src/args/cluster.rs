@@ -11,7 +11,7 @@ pub struct ClusterArgs {
     pub(crate) verb: ClusterVerb,
 }
 
-/// What to do with the cluster.
+/// Subcommands of `muster cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterVerb {
     /// List the live servers and their connected agents

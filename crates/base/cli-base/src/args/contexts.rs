@@ -12,7 +12,7 @@ pub struct ContextArgs {
     pub(crate) verb: ContextVerb,
 }
 
-/// What to do with contexts.
+/// Subcommands of `muster context`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ContextVerb {
     /// List contexts; an asterisk marks the current one

@@ -20,7 +20,7 @@ pub enum SignInCommand {
     CiRules(CiRulesVerb),
 }
 
-/// How `muster login` proves who the user is.
+/// Authentication method flags of `muster login`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LoginMethod {
     /// Second-factor code or recovery code [default: prompt if required]
@@ -40,7 +40,7 @@ pub(crate) struct LoginMethod {
     pub(crate) audience: Option<String>,
 }
 
-/// The flags of a command that only shows something.
+/// Output and connection flags.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
     #[command(flatten)]
@@ -49,7 +49,7 @@ pub struct Show {
     pub(crate) connection: Connection,
 }
 
-/// The flags of a command that takes access away.
+/// Confirmation and connection flags of commands that revoke access.
 #[derive(Debug, Clone, Args)]
 pub struct Remove {
     /// Skip the confirmation prompt

@@ -11,7 +11,7 @@ pub struct WebhooksArgs {
     pub(crate) verb: WebhooksVerb,
 }
 
-/// What to do with webhooks.
+/// Subcommands of `muster webhooks`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhooksVerb {
     /// List webhooks and their latest deliveries
@@ -53,7 +53,7 @@ pub(crate) enum WebhooksVerb {
     },
 }
 
-/// A command about one webhook.
+/// Arguments of the subcommands that take a webhook name.
 #[derive(Debug, Args)]
 pub(crate) struct NamedWebhook {
     /// Webhook name

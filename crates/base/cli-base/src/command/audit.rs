@@ -76,7 +76,7 @@ async fn read(client: &api_base::Client, filter: &AuditFilter, limit: u32) -> Re
 
 fn row(item: &AuditItem) -> Vec<String> {
     let json = |value: &Option<Value>| {
-        value.as_ref().map_or(String::new(), |value| sanitize(&with_times(value).to_string()))
+        value.as_ref().map_or(String::new(), |value| sanitize(&format_timestamps(value).to_string()))
     };
     vec![
         item.at.clone(),
@@ -90,7 +90,7 @@ fn row(item: &AuditItem) -> Vec<String> {
 }
 
 /// Formats `*_at` fields, which are stored in milliseconds, as timestamps.
-fn with_times(value: &Value) -> Value {
+fn format_timestamps(value: &Value) -> Value {
     let Value::Object(fields) = value else { return value.clone() };
     let shown = fields.iter().map(|(name, value)| {
         let at = value.as_u64().filter(|at| name.ends_with("_at") && *at > 0);
@@ -150,7 +150,7 @@ mod tests {
             serde_json::json!({"expires_at": 1_764_471_845_000_u64, "priority": 10, "revoked_at": null});
         let shown =
             serde_json::json!({"expires_at": "2025-11-30T03:04:05Z", "priority": 10, "revoked_at": null});
-        assert_eq!(with_times(&entry), shown);
+        assert_eq!(format_timestamps(&entry), shown);
     }
 
     #[test]

@@ -29,11 +29,12 @@ async fn queue_due(store: &Store) -> Result<(), StoreError> {
     }
     let now = clock::now();
     let (silences, rules) = (store.silences(now).await?, store.alert_rules().await?);
-    let world = AlertSnapshot { alerts: &alerts, silences: &silences, rules: &rules, now };
+    let snapshot = AlertSnapshot { alerts: &alerts, silences: &silences, rules: &rules, now };
     for channel in &channels {
         let (settings, sent) = (&channel.settings, store.sent_alerts(channel).await?);
         let tracks_incidents = settings.kind == ChannelKind::PagerDuty;
-        for message in notify::due(world, Receiver { route: &settings.route, sent: &sent, tracks_incidents })
+        for message in
+            notify::due(snapshot, Receiver { route: &settings.route, sent: &sent, tracks_incidents })
         {
             store.queue_message(channel, message, now).await?;
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use store::Store;
 
 use crate::clock;
-use crate::http::idempotency::RESPONSE_TTL as ANSWERS_KEPT;
+use crate::http::idempotency::RESPONSE_TTL;
 
 const PERIOD: Duration = Duration::from_secs(600);
 
@@ -15,7 +15,7 @@ pub(crate) async fn run(store: Store) {
         ticks.tick().await;
         let now = clock::now();
         let swept = match store.sweep_sessions(now).await {
-            Ok(_) => store.sweep_idempotency_keys(now.before(ANSWERS_KEPT)).await,
+            Ok(_) => store.sweep_idempotency_keys(now.before(RESPONSE_TTL)).await,
             Err(error) => Err(error),
         };
         if let Err(error) = swept {

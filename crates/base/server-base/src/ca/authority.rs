@@ -15,7 +15,7 @@ const CA_DAYS: i64 = 3650;
 /// Validity of a server certificate.
 const LEAF_DAYS: i64 = 90;
 /// How far certificates are backdated, so that clients with slow clocks accept them.
-pub(super) const BACKDATED: Duration = Duration::hours(25);
+pub(super) const BACKDATE: Duration = Duration::hours(25);
 
 /// A certificate authority with its key.
 pub struct CertificateAuthority {
@@ -59,7 +59,7 @@ impl CertificateAuthority {
         params.distinguished_name = name(common_name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        params.not_before = now - BACKDATED;
+        params.not_before = now - BACKDATE;
         params.not_after = now + Duration::days(CA_DAYS);
         params.serial_number = Some(serial()?);
         let certificate = params.self_signed(&key)?;
@@ -99,7 +99,7 @@ impl CertificateAuthority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
-        params.not_before = now - BACKDATED;
+        params.not_before = now - BACKDATE;
         params.not_after = now + Duration::days(LEAF_DAYS);
         params.serial_number = Some(serial()?);
         let leaf = params.signed_by(&key, &self.issuer)?;

@@ -14,7 +14,7 @@ use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificat
 use x509_parser::public_key::PublicKey;
 use zeroize::Zeroizing;
 
-use super::authority::{BACKDATED, CaError, CertificateAuthority, name, serial};
+use super::authority::{BACKDATE, CaError, CertificateAuthority, name, serial};
 
 const MAX_CSR: usize = 16 * 1024;
 const MIN_RSA_BITS: usize = 2048;
@@ -136,7 +136,7 @@ impl ClientAuthority {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         // Agents renew at a fraction of the validity, so a short-lived certificate is backdated only a little.
-        params.not_before = date(now) - BACKDATED.min((date(until) - date(now)) / 20);
+        params.not_before = date(now) - BACKDATE.min((date(until) - date(now)) / 20);
         params.not_after = date(until);
         params.serial_number = Some(serial()?);
         let leaf = params.signed_by(&SubjectPublicKeyInfo::from_der(&public_key)?, &self.0.issuer)?;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{Cluster, Member};
 use crate::lock;
 
-/// The route on which a server answers [`super::View::has_left`].
+/// The route on which a server exposes [`super::View::has_left`].
 pub const EVICTED_PATH: &str = "/evicted";
 
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);

@@ -22,7 +22,6 @@ pub struct Context(Arc<Inner>);
 /// The fields of a `Context`.
 #[derive(Debug)]
 pub struct Inner {
-    /// The database.
     pub store: Store,
     /// Encrypts secrets at rest.
     pub sealer: Sealer,

@@ -113,7 +113,7 @@ async fn execute(context: Context, keyed: KeyedRequest, request: Request, next: 
         .await;
     match claim {
         Ok(Claim::Acquired) => {}
-        Ok(Claim::Done { status, response: answer }) => return replay(&context, &keyed, status, answer),
+        Ok(Claim::Done { status, response }) => return replay(&context, &keyed, status, response),
         Ok(Claim::InProgress) => return ApiError::in_progress().into_response(),
         Ok(Claim::Mismatch) => return ApiError::key_reused().into_response(),
         Err(error) => return ApiError::from(error).into_response(),

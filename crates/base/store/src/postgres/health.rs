@@ -1,4 +1,4 @@
-//! Facts about a PostgreSQL server, for `muster doctor`.
+//! PostgreSQL health information, for `muster doctor`.
 
 use super::{Role, Session, Target, off_runtime, schema};
 use crate::error::StoreError;

@@ -66,7 +66,7 @@ pub(crate) fn renewal_in(state: &ConnectionState, uid: InstanceUid, now: SystemT
 }
 
 /// Time until the next check after a commit. A backdated certificate can be due on arrival and must not cause a loop.
-pub(crate) fn hold_off(state: &ConnectionState, now: SystemTime) -> Duration {
+pub(crate) fn next_check_in(state: &ConnectionState, now: SystemTime) -> Duration {
     let remaining =
         state.certificate().and_then(validity).and_then(|(_, until)| until.duration_since(now).ok());
     (remaining.unwrap_or_default() / 2).clamp(Duration::from_secs(1), RETRY_INTERVAL)

@@ -150,8 +150,10 @@ fn contained(path: &Path, depth: usize) -> io::Result<PathBuf> {
         return Err(io::Error::other(format!("path longer than {MAX_PATH} bytes")));
     }
     let parts = path.components().filter(|part| *part != Component::CurDir);
-    let ups = parts.clone().take_while(|part| *part == Component::ParentDir).count();
-    if ups > depth || !parts.clone().skip(ups).all(|part| matches!(part, Component::Normal(_))) {
+    let parent_dirs = parts.clone().take_while(|part| *part == Component::ParentDir).count();
+    if parent_dirs > depth
+        || !parts.clone().skip(parent_dirs).all(|part| matches!(part, Component::Normal(_)))
+    {
         return Err(io::Error::other("path leads outside the package directory"));
     }
     Ok(parts.collect())

@@ -76,7 +76,7 @@ impl AgentSession {
         if message.encoded_len() > MAX_BYTES { Err(CustomMessageError::TooLarge) } else { Ok(()) }
     }
 
-    /// Messages wait for the server's first answer, so that a failed attempt loses none.
+    /// Messages wait for the server's first response, so that a failed attempt loses none.
     pub(super) fn custom_due(&self) -> bool {
         self.online && !self.custom.queue.is_empty()
     }

@@ -1,15 +1,13 @@
 //! The connection lifecycle: connecting, awaiting the first response, open, closing and backing off.
 //!
 //! ```text
-//!                 ┌────────── pause over ──────────┐
+//!                 ┌───────── backoff over ─────────┐
 //! Off ─ start ─▶ Connecting ─▶ Awaiting ─▶ Open    Waiting ◀─ failure ─ any of the three
 //!                (WebSocket)      ▲          │
 //!                                 └── HTTP: each request
 //! Open, Awaiting ─ stop, reconnect, UNAVAILABLE ─▶ Closing ─▶ Stopped or Waiting
 //! ```
-//!
-//! HTTP has no connection of its own: it starts at `Awaiting` and is there whenever a request is in flight,
-//! which is how HTTP-12 holds.
+//! HTTP has no `Connecting` state. It is in `Awaiting` while a request is in flight, which enforces HTTP-12.
 
 use std::time::Duration;
 

@@ -320,7 +320,7 @@ impl<T: Hashed> Slot<T> {
         Some((&offering.offer, offering.state))
     }
 
-    /// Forgets the agent's answer and earlier attempts, so that the offer is due again.
+    /// Clears the agent's reported hash and earlier attempts, so that the offer is due again.
     pub(super) fn reset(&mut self) {
         self.reported = None;
         if let Some(offering) = &mut self.offering {

@@ -80,7 +80,7 @@ pub struct ServerSession {
     /// Whether our capabilities have been sent on this connection (SCAP-3).
     capabilities_sent: bool,
     reply_pending: bool,
-    /// The next answer goes to a second agent with this instance_uid.
+    /// The next response goes to a second agent with this instance_uid.
     duplicate_pending: bool,
     /// The agent sent `agent_disconnect`. It still gets a reply, but no more offers.
     disconnecting: bool,
@@ -147,7 +147,7 @@ impl ServerSession {
             return Ok(Received { interleaved: true, ..Received::default() });
         }
         if let (Some(outgoing), Step::Gap | Step::Again) = (&mut self.outgoing, step) {
-            // The agent restarted or missed an answer.
+            // The agent restarted or missed a response.
             outgoing.announced = false;
         }
         self.reply_pending = true;

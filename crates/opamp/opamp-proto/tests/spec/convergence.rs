@@ -84,7 +84,7 @@ struct Simulation {
     to_agent: VecDeque<Bytes>,
     late: Option<Bytes>,
     reports: Vec<AgentToServer>,
-    answers: usize,
+    responses: usize,
 }
 
 fn agent(transport: Transport, state: (u8, u8, u8), stored: Option<Saved>) -> AgentSession {
@@ -133,7 +133,7 @@ impl Simulation {
             to_agent: VecDeque::new(),
             late: None,
             reports: Vec::new(),
-            answers: 0,
+            responses: 0,
         };
         sim.input(Input::Start);
         sim
@@ -207,15 +207,15 @@ impl Simulation {
     /// Returns the server's pending replies and offers.
     fn push(&mut self) -> Vec<Bytes> {
         let framed = self.transport == Transport::WebSocket;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         while let Some(answer) = self.server.poll_answer(self.now, &self.server_settings) {
-            answers.push(answer.encode(framed));
+            responses.push(answer.encode(framed));
             if self.transport == Transport::Http {
                 break;
             }
         }
-        self.answers += answers.len();
-        answers
+        self.responses += responses.len();
+        responses
     }
 
     fn deliver_to_agent(&mut self) {
@@ -354,11 +354,11 @@ fn converges(transport: Transport, events: &[SimEvent]) -> Result<(), TestCaseEr
     sim.settle(MAX_RECOVERY_SECS);
     prop_assert_eq!(sim.check_converged(), Ok(()));
 
-    let (reports, answers) = (sim.reports.len(), sim.answers);
+    let (reports, responses) = (sim.reports.len(), sim.responses);
     sim.settle(300);
     let quiet = &sim.reports[reports..];
     prop_assert_eq!(quiet.len(), 10, "one heartbeat or poll every 30 seconds: {:?}", quiet);
-    prop_assert_eq!(sim.answers - answers, 10, "one answer to each");
+    prop_assert_eq!(sim.responses - responses, 10, "one answer to each");
     for heartbeat in quiet {
         let bare = AgentToServer {
             instance_uid: heartbeat.instance_uid.clone(),

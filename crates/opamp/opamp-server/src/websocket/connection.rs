@@ -195,7 +195,7 @@ impl<H: Handler> Connection<H> {
             Err(error) => Some(self.channel.malformed(error, None)),
         };
         match outcome {
-            Some(Outcome::Answer { bytes, wake }) => {
+            Some(Outcome::Response { bytes, wake }) => {
                 self.wake_at(wake);
                 Action::Send(Frame::binary(bytes))
             }
@@ -237,7 +237,7 @@ impl<H: Handler> Connection<H> {
 
     async fn handle_outcome(&mut self, outcome: Outcome) -> Result<(), End> {
         match outcome {
-            Outcome::Answer { bytes, wake } => {
+            Outcome::Response { bytes, wake } => {
                 self.wake_at(wake);
                 self.send(Frame::binary(bytes)).await
             }

@@ -54,8 +54,8 @@ impl Liveness {
 /// wakes about every two seconds for all due timers rather than once for each, which with 30 s heartbeats would be
 /// nearly as often as the heartbeats themselves.
 pub(crate) fn coalesce(at: Moment, interval: Duration) -> Moment {
-    let grain = u64::try_from(interval.as_millis() / 32).unwrap_or(u64::MAX).max(1);
-    Moment(at.0.checked_next_multiple_of(grain).unwrap_or(at.0))
+    let granularity = u64::try_from(interval.as_millis() / 32).unwrap_or(u64::MAX).max(1);
+    Moment(at.0.checked_next_multiple_of(granularity).unwrap_or(at.0))
 }
 
 #[cfg(test)]

@@ -87,7 +87,7 @@ async fn handler_also_observes_rejected_messages() {
 }
 
 /// Serves on a separate thread until the sender is dropped. Returns the address and the runtime's ID.
-fn on_a_thread(server: Server<RecordingHandler>) -> (SocketAddr, Id, oneshot::Sender<()>) {
+fn serve_on_thread(server: Server<RecordingHandler>) -> (SocketAddr, Id, oneshot::Sender<()>) {
     let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     socket.set_nonblocking(true).unwrap();
     let address = socket.local_addr().unwrap();
@@ -106,7 +106,7 @@ fn on_a_thread(server: Server<RecordingHandler>) -> (SocketAddr, Id, oneshot::Se
 #[tokio::test]
 async fn agents_are_visited_where_they_are_served_and_pollers_by_the_caller() {
     let fixture = Fixture::new().await;
-    let (other_address, id, _stop) = on_a_thread(fixture.server.clone());
+    let (other_address, id, _stop) = serve_on_thread(fixture.server.clone());
     let mut here = Connection::websocket(fixture.address, &[]).await;
     here.round_trip(&full_report(1, 0)).await;
     let mut elsewhere = Connection::websocket(other_address, &[]).await;

@@ -215,11 +215,12 @@ async fn retx_5_each_copy_of_a_message_is_answered() {
 async fn s14_a_disconnect_ends_the_session_and_an_unknown_agent_cannot_disconnect() {
     let fixture = Fixture::new().await;
     let mut connection = Connection::to(fixture.address).await;
-    let goodbye = AgentToServer { agent_disconnect: Some(wire::AgentDisconnect {}), ..heartbeat(1, 1) };
-    let reply = connection.exchange(&[], &goodbye).await.message();
+    let disconnect_message =
+        AgentToServer { agent_disconnect: Some(wire::AgentDisconnect {}), ..heartbeat(1, 1) };
+    let reply = connection.exchange(&[], &disconnect_message).await.message();
     assert_eq!(reply.error_response.expect("an error").r#type(), Kind::BadRequest);
     connection.exchange(&[], &full_report(1, 0)).await;
-    assert_eq!(connection.exchange(&[], &goodbye).await.message().error_response, None);
+    assert_eq!(connection.exchange(&[], &disconnect_message).await.message().error_response, None);
     assert!(fixture.events().contains(&Event::Disconnected(uid(1), opamp_server::Disconnect::Goodbye)));
     assert!(fixture.server.agents().is_empty());
 }

@@ -217,8 +217,9 @@ async fn uid_13_several_agents_share_a_connection() {
     fixture.server.agents().get(uid(2)).expect("live").offer_config(Some(offer("two".into())));
     let pushed = connection.next().await.expect("a push").message();
     assert_eq!(pushed.instance_uid, uid(2).to_bytes());
-    let goodbye = AgentToServer { agent_disconnect: Some(wire::AgentDisconnect {}), ..heartbeat(2, 2) };
-    connection.round_trip(&goodbye).await;
+    let disconnect_message =
+        AgentToServer { agent_disconnect: Some(wire::AgentDisconnect {}), ..heartbeat(2, 2) };
+    connection.round_trip(&disconnect_message).await;
     assert_eq!(
         connection.round_trip(&heartbeat(1, 2)).await,
         ServerToAgent::acknowledge(uid(1)),

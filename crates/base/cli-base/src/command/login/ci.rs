@@ -1,4 +1,4 @@
-//! `muster login --ci`: trades the job's OIDC token for an API token.
+//! `muster login --ci`: exchanges the job's OIDC token for an API token.
 
 use api_base::Client;
 use api_base::session::sign_in::{CiLogin, CiToken};
