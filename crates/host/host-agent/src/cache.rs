@@ -93,12 +93,12 @@ pub enum InvalidCache {
 #[derive(Debug, thiserror::Error)]
 pub enum CacheError {
     /// The file is unusable and was moved aside.
-    #[error("cannot use the desired state cache {}: {why}; moved it to {}", path.display(), aside.display())]
+    #[error("cannot use the desired state cache {}: {reason}; moved it to {}", path.display(), moved_to.display())]
     Quarantined {
         path: PathBuf,
         /// The file's new path.
-        aside: PathBuf,
-        why: InvalidCache,
+        moved_to: PathBuf,
+        reason: InvalidCache,
     },
     /// An I/O error.
     #[error("the desired state cache {}", path.display())]
@@ -158,10 +158,10 @@ impl Cache {
         };
         match self.decrypt(&bytes) {
             Ok(cached) => Ok(Some(cached)),
-            Err(why) => {
-                let aside = self.path.with_extension("cache.bad");
-                std::fs::rename(&self.path, &aside).map_err(failed)?;
-                Err(CacheError::Quarantined { path: self.path.clone(), aside, why })
+            Err(reason) => {
+                let moved_to = self.path.with_extension("cache.bad");
+                std::fs::rename(&self.path, &moved_to).map_err(failed)?;
+                Err(CacheError::Quarantined { path: self.path.clone(), moved_to, reason })
             }
         }
     }

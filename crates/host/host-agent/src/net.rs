@@ -39,11 +39,11 @@ pub(crate) struct Net {
     nft: Nft,
     iptables: Iptables,
     facts: PortFacts,
-    /// Addresses of running containers; `None` until the engine has answered.
+    /// Addresses of running containers; `None` until the engine has responded.
     running: Option<BTreeSet<Ipv4Addr>>,
     /// Whether the engine has a managed network.
     has_networks: bool,
-    /// What conntrack was last cleaned up for.
+    /// The inputs of the last conntrack cleanup.
     udp: Option<UdpRoutes>,
     /// Exists once Docker's rules were seen since boot, so that a restarted agent still detects their removal.
     docker_rules_marker: PathBuf,

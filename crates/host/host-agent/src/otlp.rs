@@ -47,13 +47,13 @@ fn nanos(us: u64) -> String {
     (u128::from(us) * 1000).to_string()
 }
 
-/// A `ResourceLogs`.
+/// Builds an OTLP `ResourceLogs` message.
 fn resource_logs(resource: &Resource, scope: &str, records: &[Value]) -> Value {
     let logs = json!({ "scope": { "name": scope }, "logRecords": records });
     json!({ "resource": { "attributes": attributes(&json!(resource)) }, "scopeLogs": [logs] })
 }
 
-/// Sends to the first Collector that answers. Returns false if it is worth trying again.
+/// Exports to the first Collector that responds. Returns false after a retryable failure.
 async fn export(collectors: &[Ipv4Addr], signal: &str, body: &Value) -> bool {
     let body = Bytes::from(body.to_string());
     for collector in collectors.iter().take(MAX_COLLECTORS) {

@@ -79,7 +79,7 @@ impl Task {
         }
     }
 
-    /// Runs `work` until it ends, the task is cancelled, or its time is up.
+    /// Runs `work` until it ends, the task is cancelled, or it times out.
     async fn bounded<T>(&self, work: impl Future<Output = T>) -> Result<T, Outcome> {
         let remaining = self.timeout.saturating_sub(self.started.elapsed().unwrap_or_default());
         tokio::select! {

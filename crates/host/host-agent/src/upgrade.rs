@@ -37,7 +37,7 @@ impl Record {
     }
 }
 
-/// Answers the server's upgrade requests. Clones share their state.
+/// Handles the server's upgrade requests. Clones share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Upgrader {
     options: Arc<Options>,

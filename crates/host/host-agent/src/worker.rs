@@ -236,7 +236,7 @@ impl Worker {
                     target.fresh = false;
                 }
             }
-            ToWorker::Probe(ping) => self.answer_ping(ping),
+            ToWorker::Probe(ping) => self.handle_ping(ping),
         }
     }
 
@@ -266,7 +266,7 @@ impl Worker {
     }
 
     /// Answers a ping with the lag: how overdue the next pass is.
-    fn answer_ping(&self, ping: Ping) {
+    fn handle_ping(&self, ping: Ping) {
         let lag = self.parts.clock.now().since(self.next_pass);
         let lag = if self.run.is_some() || lag < LAG_THRESHOLD { Duration::ZERO } else { lag };
         let lag = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);

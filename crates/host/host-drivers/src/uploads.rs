@@ -15,7 +15,7 @@ use reconcile::{StepError, StepErrorKind};
 
 use crate::docker::Engine;
 
-/// Where blobs come from.
+/// A source of blobs.
 pub trait BlobSource: std::fmt::Debug + Send + Sync {
     /// The blob with this SHA-256. The caller verifies it.
     fn fetch<'a>(&'a self, sha256: &'a str) -> BoxFuture<'a, io::Result<Vec<u8>>>;

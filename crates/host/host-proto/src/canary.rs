@@ -1,4 +1,5 @@
-//! Canary releases: the share of a route's requests that a new release gets, and what ingress hosts measure of both releases.
+//! Canary releases: the share of a route's requests that a new release gets, and the metrics that ingress hosts collect
+//! for both releases.
 
 use serde::{Deserialize, Serialize};
 

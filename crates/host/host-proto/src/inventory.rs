@@ -1,4 +1,4 @@
-//! What a host has besides its replicas: named volumes and foreign containers. The server places services on existing
+//! A host's inventory: named volumes and foreign containers. The server places services on existing
 //! data with it, and finds Compose projects to adopt.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ pub struct Inventory {
     pub volumes: BTreeSet<String>,
     /// Containers of Compose projects, and other foreign containers that run and mount something.
     pub containers: Vec<ForeignContainer>,
-    /// The takeovers that are carried out, by id: `true` if the containers are stopped, `false` if they are restored.
+    /// The completed takeovers, by id: `true` if the containers are stopped, `false` if they are restored.
     pub takeovers: BTreeMap<String, bool>,
     /// Whether a list exceeded its limit and is incomplete.
     pub truncated: bool,

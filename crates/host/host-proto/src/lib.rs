@@ -1,6 +1,6 @@
 //! The sans-I/O host agent protocol: the messages between a host and the control plane, the desired state document, and
 //! a state machine for each end of the connection. It has no dependency on sockets, clocks, engines or the store;
-//! `host-agent` and `control-plane` provide I/O and time.
+//! `host-agent` and `hosting` provide I/O and time.
 //!
 //! Reading order: `id`, `secret`, `moment` and `limits`; `desired` (the document), `report` (host status), `join`,
 //! `message`, `frame` (framing) and `trim` (size limits). `generation` and `version` hold logic shared by both state

@@ -103,9 +103,9 @@ messages! {
         Metrics(Box<Metrics>) = "metrics",
         /// Recent host agent log lines (REQ-9).
         HostLogsTail(HostLogsTail) = "host_logs_tail",
-        /// The answer to `upgrade` (REQ-5).
+        /// Response to `upgrade` (REQ-5).
         UpgradeStatus(UpgradeStatus) = "upgrade_status",
-        /// The answer to `image_check`.
+        /// Response to `image_check`.
         ImageChecked(ImageChecked) = "image_checked",
     }
 }
@@ -113,7 +113,7 @@ messages! {
 messages! {
     /// A message from the control plane.
     ToAgent {
-        /// The answer to `hello` (CONNECT-4).
+        /// Response to `hello` (CONNECT-4).
         HelloAck(HelloAck) = "hello_ack",
         /// Application-level ping.
         Ping(Ping) = "ping",

@@ -34,7 +34,7 @@ pub struct TerminalSize {
     pub rows: u16,
 }
 
-/// Runs a command in a replica. The answer is [`Payload::Opened`] or [`Payload::Reset`].
+/// Runs a command in a replica. The response is [`Payload::Opened`] or [`Payload::Reset`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecOpen {
     /// Higher than every earlier one on this connection.
@@ -56,7 +56,7 @@ pub struct ExecOpen {
     pub workdir: Option<String>,
 }
 
-/// Connects to a port of a replica. The answer is [`Payload::Opened`] or [`Payload::Reset`].
+/// Connects to a port of a replica. The response is [`Payload::Opened`] or [`Payload::Reset`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TcpOpen {
     /// Higher than every earlier one on this connection.

@@ -132,12 +132,12 @@ pub enum Work {
         /// Its entry in the desired state.
         replica_id: ReplicaId,
     },
-    /// The same, on a schedule.
+    /// Start a container of the desired state on a schedule.
     Cron {
         /// Its entry in the desired state.
         replica_id: ReplicaId,
     },
-    /// The same, on demand.
+    /// Start a container of the desired state on demand.
     OneOff {
         /// Its entry in the desired state.
         replica_id: ReplicaId,
@@ -160,7 +160,7 @@ pub struct TaskRef {
     pub id: TaskId,
 }
 
-/// A piece of a task's log.
+/// A chunk of a task's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskLog {
     pub id: TaskId,

@@ -1,4 +1,4 @@
-//! Agent upgrades (REQ-5, REQ-6). The server repeats [`Upgrade`] until the answer is final; a host acts on an ID once.
+//! Agent upgrades (REQ-5, REQ-6). The server repeats [`Upgrade`] until the status is final; a host acts on an ID once.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::trim::{Trim, sanitize_line};
 
 /// The feature that a host announces if it can upgrade itself.
 pub const FEATURE: &str = "upgrade";
-/// Where a host downloads a binary: this, a slash and the SHA-256.
+/// Path prefix for binary downloads, followed by `/` and the binary's SHA-256.
 pub const DOWNLOAD_PATH: &str = "/api/agent/v1/upgrades";
 /// Maximum size of an agent binary, in bytes.
 pub const MAX_BINARY: u64 = 1 << 30;
@@ -27,7 +27,7 @@ pub struct Upgrade {
     pub confirm_timeout_ms: u64,
 }
 
-/// The answer to [`Upgrade`].
+/// Response to [`Upgrade`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeStatus {
     pub upgrade_id: String,

@@ -1,5 +1,6 @@
-//! Obtains a certificate by ACME with the HTTP-01 challenge (RFC 8555). The answer to a challenge is its token followed by
-//! the account key's thumbprint, so every proxy can answer without knowing about the order. [`dns`] has the DNS-01 challenge.
+//! Obtains a certificate by ACME with the HTTP-01 challenge (RFC 8555). The response to a challenge is its token
+//! followed by the account key's thumbprint, so every proxy can answer without knowing about the order. [`dns`] has the
+//! DNS-01 challenge.
 
 pub mod dns;
 mod precheck;

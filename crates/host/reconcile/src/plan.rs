@@ -1,5 +1,5 @@
 //! Computes a plan from the desired and actual states. A plan is data: the steps to run, and what is held back and why.
-//! Its `Display` output is what `muster diff` and the log show. Each resource kind is planned in its own module; this
+//! Its `Display` output is used in logs and tests. Each resource kind is planned in its own module; this
 //! one defines the plan and the checks that every step passes.
 
 mod display;

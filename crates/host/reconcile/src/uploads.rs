@@ -1,4 +1,5 @@
-//! When the uploaded files in a volume are synced: after the uploads or the replicas that mount them have changed.
+//! Decides when the uploaded files in a volume are synced: after the uploads or the replicas that mount them have
+//! changed.
 
 use std::path::Path;
 

@@ -62,12 +62,12 @@ fn state_7_unclaimed_state_is_cached_during_adoption() {
 
 /// Loads an invalid cache and asserts that it is quarantined.
 fn assert_quarantined(cache: &Cache) -> InvalidCache {
-    let Err(CacheError::Quarantined { why, aside, .. }) = cache.load() else {
+    let Err(CacheError::Quarantined { reason, moved_to, .. }) = cache.load() else {
         panic!("it was not set aside")
     };
-    assert!(aside.exists() && !cache.path.exists());
+    assert!(moved_to.exists() && !cache.path.exists());
     assert_eq!(cache.load().unwrap(), None, "nothing is left to apply");
-    why
+    reason
 }
 
 #[test]

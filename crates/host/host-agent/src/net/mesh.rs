@@ -22,7 +22,7 @@ pub(crate) fn must_leave(kind: OfflineCause, reason: &str, retry_in: Option<Dura
     }
 }
 
-/// The latest status; `None` while netd does not answer. The receiver is woken by changes of health, not of counters.
+/// The latest status; `None` while netd does not respond. The receiver is woken by changes of health, not of counters.
 pub(crate) fn watch(client: netd::Client) -> watch::Receiver<Option<MeshStatus>> {
     let (sender, receiver) = watch::channel(None::<MeshStatus>);
     tokio::spawn(async move {

@@ -1,5 +1,5 @@
-//! What published ports need besides our table: ready backends, accept rules in iptables, and conntrack cleanup.
-//! Also notices when Docker's own rules have been flushed.
+//! Support for published ports beyond the nftables table: ready backends, accept rules in iptables, and conntrack
+//! cleanup. Also notices when Docker's own rules have been flushed.
 
 use std::time::Duration;
 

@@ -51,7 +51,7 @@ fn exports(snapshot: &Snapshot) -> Option<&BTreeMap<String, RequestExport>> {
     Some(&snapshot.desired.as_ref()?.ingress.as_ref()?.exports).filter(|it| !it.is_empty())
 }
 
-/// Each service has its own queue, so one project's Collector cannot hold up another's.
+/// Each service has its own queue, so one project's Collector cannot block another's.
 pub(super) async fn run(path: PathBuf, mut snapshot: watch::Receiver<Snapshot>) {
     while snapshot.wait_for(|it| exports(it).is_some()).await.is_ok() {
         let (mut tail, mut queues) = (Tail::at_end(path.clone()), BTreeMap::new());
@@ -176,7 +176,8 @@ impl Histogram {
         self.counts[BOUNDS.partition_point(|it| *it < seconds)] += 1;
     }
 
-    /// A `ResourceMetrics`. The release is also on the point, because Prometheus drops resource attributes.
+    /// Builds an OTLP `ResourceMetrics` message. The release is also on the data point, because Prometheus drops
+    /// resource attributes.
     fn metrics(&self, resource: &Resource, status: u16) -> Value {
         let point = json!({
             "attributes": attributes(&json!({ "http.response.status_code": status, "muster.release": resource.get("muster.release") })),

@@ -169,7 +169,7 @@ fn options(build: &Build) -> Vec<String> {
     all
 }
 
-/// Downloads and unpacks an archive. Returns what names the context to the Docker CLI.
+/// Downloads and unpacks an archive. Returns the context argument for the Docker CLI.
 async fn context(task: &Task, source: &Source, directory: PathBuf) -> io::Result<String> {
     let chunks = match source {
         Source::Remote(url) if is_remote(url) => return Ok(url.clone()),

@@ -67,7 +67,7 @@ impl Log {
     }
 }
 
-/// The next piece of a log, in whole characters; `None` at its end.
+/// The next chunk of a log, in whole characters; `None` at its end.
 pub(super) fn read(directory: &Path, offset: u64) -> Option<String> {
     let mut bytes = vec![0; MAX_LOG_CHUNK];
     let length = File::open(directory.join(FILE)).ok()?.read_at(&mut bytes, offset).ok()?;

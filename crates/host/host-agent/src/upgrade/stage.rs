@@ -26,7 +26,7 @@ const ATTEMPTS: u32 = 3;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Where the new binary waits: on the file system of the installed one, so that a rename installs it.
+/// The staging path. It is on the file system of the installed one, so that a rename installs it.
 pub(super) fn staged_path(program: &Path) -> PathBuf {
     program.with_added_extension("new")
 }

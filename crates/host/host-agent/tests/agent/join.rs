@@ -16,8 +16,8 @@ async fn join_sends_the_identity_and_stores_the_response() {
     let (joined, request) = tokio::join!(join(&world, world.ca()), async {
         let mut peer = world.server.accept().await;
         let request = peer.request().await;
-        let answer = serde_json::to_vec(&world.join_response()).unwrap();
-        peer.respond(201, &[("content-type", "application/json")], &answer).await;
+        let response = serde_json::to_vec(&world.join_response()).unwrap();
+        peer.respond(201, &[("content-type", "application/json")], &response).await;
         request
     });
     let joined = joined.unwrap();
@@ -103,8 +103,8 @@ async fn join_10_server_whose_ca_has_the_pinned_key_is_trusted() {
     let (joined, ()) = tokio::join!(join(&world, pin), async {
         let mut peer = world.server.accept().await;
         peer.request().await;
-        let answer = serde_json::to_vec(&world.join_response()).unwrap();
-        peer.respond(200, &[], &answer).await;
+        let response = serde_json::to_vec(&world.join_response()).unwrap();
+        peer.respond(200, &[], &response).await;
     });
     assert_eq!(joined.unwrap().name, "berlin");
 }

@@ -86,20 +86,20 @@ mod tests {
 
     #[test]
     fn one_client_cannot_starve_another() {
-        let (greedy, modest) = (IpAddr::from([10, 0, 0, 2]), IpAddr::from([10, 0, 0, 3]));
+        let (noisy, quiet) = (IpAddr::from([10, 0, 0, 2]), IpAddr::from([10, 0, 0, 3]));
         let now = Instant::now();
         let mut rate = RateLimiter::new(2);
-        assert_eq!([(); 3].map(|()| rate.allows(greedy, now)), [true, true, false]);
-        assert!(rate.allows(modest, now));
-        assert!(rate.allows(greedy, now + Duration::from_secs(1)));
+        assert_eq!([(); 3].map(|()| rate.allows(noisy, now)), [true, true, false]);
+        assert!(rate.allows(quiet, now));
+        assert!(rate.allows(noisy, now + Duration::from_secs(1)));
 
         let limiter = ConcurrencyLimiter::new(2, 3);
-        let held: Vec<_> = (0..3).filter_map(|_| limiter.try_acquire(greedy)).collect();
+        let held: Vec<_> = (0..3).filter_map(|_| limiter.try_acquire(noisy)).collect();
         assert_eq!(held.len(), 2);
-        let other = limiter.try_acquire(modest);
-        assert!(other.is_some() && limiter.try_acquire(modest).is_none(), "three in all");
+        let other = limiter.try_acquire(quiet);
+        assert!(other.is_some() && limiter.try_acquire(quiet).is_none(), "three in all");
         drop(held);
-        assert!(limiter.try_acquire(modest).is_some());
+        assert!(limiter.try_acquire(quiet).is_some());
     }
 
     #[test]

@@ -26,8 +26,8 @@ pub(super) async fn forward(servers: &[SocketAddr], query: &[u8], transport: Tra
             pending.push(exchange(*server, query, transport));
         }
         match timeout(STAGGER, pending.next()).await {
-            Ok(Some(Some(answer))) if usable(&answer) => return Some(answer),
-            Ok(Some(answer)) => last = answer.or(last),
+            Ok(Some(Some(response))) if usable(&response) => return Some(response),
+            Ok(Some(response)) => last = response.or(last),
             Ok(None) => return last,
             Err(_) => {}
         }
@@ -35,17 +35,17 @@ pub(super) async fn forward(servers: &[SocketAddr], query: &[u8], transport: Tra
 }
 
 async fn exchange(server: SocketAddr, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-    let answer = match transport {
+    let response = match transport {
         Transport::Udp => timeout(TIMEOUT, over_udp(server, query)).await,
         Transport::Tcp => timeout(TIMEOUT, over_tcp(server, query)).await,
     };
-    let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    answer.inspect_err(|error| tracing::debug!(%server, "DNS server {server} failed: {error}")).ok()
+    let response = response.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    response.inspect_err(|error| tracing::debug!(%server, "DNS server {server} failed: {error}")).ok()
 }
 
 /// Whether to accept a response. After SERVFAIL, REFUSED or NOTIMP, another server may do better.
-fn usable(answer: &[u8]) -> bool {
-    let code = answer.get(3).map_or(0, |byte| byte & 0x0F);
+fn usable(response: &[u8]) -> bool {
+    let code = response.get(3).map_or(0, |byte| byte & 0x0F);
     ![ResponseCode::ServFail, ResponseCode::Refused, ResponseCode::NotImp]
         .iter()
         .any(|bad| u16::from(*bad) == u16::from(code))
@@ -79,10 +79,10 @@ async fn over_tcp(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     message.extend(with_id(query, id));
     stream.write_all(&message).await?;
     let length = stream.read_u16().await?;
-    let mut answer = vec![0; usize::from(length)];
-    stream.read_exact(&mut answer).await?;
-    if is_response_to(&answer, query, id) {
-        return Ok(with_id(&answer, [query[0], query[1]]));
+    let mut response = vec![0; usize::from(length)];
+    stream.read_exact(&mut response).await?;
+    if is_response_to(&response, query, id) {
+        return Ok(with_id(&response, [query[0], query[1]]));
     }
     Err(io::Error::other("the response does not match the query"))
 }
@@ -103,13 +103,13 @@ fn with_id(message: &[u8], id: [u8; 2]) -> Vec<u8> {
 }
 
 /// Whether a response matches the query's id and question.
-fn is_response_to(answer: &[u8], query: &[u8], id: [u8; 2]) -> bool {
-    if answer.get(..2) != Some(&id) || answer.get(2).is_none_or(|byte| byte & 0x80 == 0) {
+fn is_response_to(response: &[u8], query: &[u8], id: [u8; 2]) -> bool {
+    if response.get(..2) != Some(&id) || response.get(2).is_none_or(|byte| byte & 0x80 == 0) {
         return false;
     }
-    match (Message::from_vec(answer), Message::from_vec(query)) {
+    match (Message::from_vec(response), Message::from_vec(query)) {
         // An error response may omit the question.
-        (Ok(answer), Ok(query)) => answer.queries.is_empty() || answer.queries == query.queries,
+        (Ok(response), Ok(query)) => response.queries.is_empty() || response.queries == query.queries,
         // If a message cannot be parsed, the id and port must suffice.
         _ => true,
     }

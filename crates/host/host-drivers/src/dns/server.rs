@@ -242,14 +242,14 @@ async fn serve_connection(mut stream: TcpStream, from: IpAddr, shared: &Shared) 
         if !shared.allows(from) {
             return Ok(());
         }
-        let answer = match shared.answer(from, &packet, Transport::Tcp) {
+        let response = match shared.answer(from, &packet, Transport::Tcp) {
             Some(bytes) => Some(bytes),
             None => shared.forward(from, &packet, Transport::Tcp).await,
         };
         // Close the connection if the message was not a query.
-        let Some(answer) = answer.filter(|answer| !answer.is_empty()) else { return Ok(()) };
-        let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
-        let message = [&length.to_be_bytes()[..], &answer].concat();
+        let Some(response) = response.filter(|response| !response.is_empty()) else { return Ok(()) };
+        let length = u16::try_from(response.len()).map_err(io::Error::other)?;
+        let message = [&length.to_be_bytes()[..], &response].concat();
         timeout(TCP_TIMEOUT, stream.write_all(&message)).await??;
     }
 }
@@ -289,7 +289,7 @@ impl Shared {
     /// Forwards a query. Fails immediately with SERVFAIL if there are no upstreams or too many pending queries.
     async fn forward(&self, client: IpAddr, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
         self.counters.asked.fetch_add(1, Ordering::Relaxed);
-        let answer = match self.forwards.try_acquire(client) {
+        let response = match self.forwards.try_acquire(client) {
             Some(_permit) => {
                 let names = self.names();
                 let host;
@@ -303,7 +303,7 @@ impl Shared {
             }
             None => None,
         };
-        answer.or_else(|| {
+        response.or_else(|| {
             self.counters.failed.fetch_add(1, Ordering::Relaxed);
             answer::servfail(packet)
         })
@@ -312,8 +312,8 @@ impl Shared {
     fn spawn_forward(self: &Arc<Self>, socket: &Arc<UdpSocket>, packet: &[u8], from: SocketAddr) {
         let (shared, socket, packet) = (Arc::clone(self), Arc::clone(socket), packet.to_vec());
         tokio::spawn(async move {
-            if let Some(answer) = shared.forward(from.ip(), &packet, Transport::Udp).await {
-                let _ = socket.send_to(&answer, from).await;
+            if let Some(response) = shared.forward(from.ip(), &packet, Transport::Udp).await {
+                let _ = socket.send_to(&response, from).await;
             }
         });
     }

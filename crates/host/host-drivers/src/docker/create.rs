@@ -77,7 +77,7 @@ impl Engine {
         Ok(())
     }
 
-    /// A volume that somebody else created can be a host path under another name.
+    /// A volume that was created externally can be a host path under another name.
     async fn check_existing(&self, volume: &Volume, spec: &ReplicaSpec) -> Result<(), StepError> {
         let name = &volume.name;
         let operation = format!("external volume {name} (create it with: docker volume create {name})");

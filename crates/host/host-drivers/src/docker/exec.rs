@@ -147,7 +147,7 @@ impl Process {
         }
     }
 
-    /// Whether the process is gone. Its output may still be on its way.
+    /// Whether the process is gone. Its output may still be in flight.
     pub fn is_gone(&self) -> bool {
         self.session.leader.is_none_or(|pid| !is_in_container(pid, &self.session.container))
     }

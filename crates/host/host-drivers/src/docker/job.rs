@@ -14,7 +14,7 @@ use super::{Engine, labels, list};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A job's container as it is now.
+/// The current state of a job's container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobContainer {
     /// The engine's id.
@@ -58,7 +58,7 @@ impl Engine {
         }))
     }
 
-    /// Passes on a container's output from its beginning, until the container stops.
+    /// Forwards a container's output from its beginning, until the container stops.
     pub async fn follow_output(
         &self,
         container: &str,

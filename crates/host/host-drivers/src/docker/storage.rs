@@ -61,7 +61,7 @@ impl Engine {
         }
     }
 
-    /// Lists the build cache. The library cannot read this answer from engines before Docker 29.
+    /// Lists the build cache. The library cannot read this response from engines before Docker 29.
     pub async fn build_cache(&self) -> Result<Vec<CacheRecord>, StepError> {
         let query = async {
             let mut socket = UnixStream::connect(&self.options.socket).await?;

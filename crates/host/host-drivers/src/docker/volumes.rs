@@ -1,4 +1,4 @@
-//! What backups need of the engine: a volume's directory, and stopping its containers.
+//! Engine operations for backups: a volume's directory, and stopping its containers.
 
 use std::collections::HashMap;
 use std::path::PathBuf;

@@ -7,7 +7,7 @@ use bollard::models::{Mount, MountType};
 use host_proto::desired::ReplicaSpec;
 use reconcile::StepError;
 
-use super::{Files, io_error, tmpfs as memory};
+use super::{Files, io_error, tmpfs};
 use crate::docker::FileDirs;
 
 fn path(dirs: &FileDirs, spec: &ReplicaSpec) -> PathBuf {
@@ -29,7 +29,7 @@ impl Files {
     /// Lets a replica start until the next boot.
     pub(crate) fn open_start_gate(&self, spec: &ReplicaSpec) -> Result<(), StepError> {
         self.create_dirs()?;
-        memory::ensure(&self.dirs.secrets)?;
+        tmpfs::ensure(&self.dirs.secrets)?;
         let path = path(&self.dirs, spec);
         std::fs::write(&path, "").map_err(|error| io_error("write", &path, &error))
     }

@@ -205,8 +205,8 @@ async fn udp_replica(name: &'static str) -> (SocketAddr, JoinSet<()>) {
         let mut buffer = [0; 2048];
         loop {
             let (length, from) = socket.recv_from(&mut buffer).await.unwrap();
-            let answer = [name.as_bytes(), &buffer[..length]].concat();
-            socket.send_to(&answer, from).await.unwrap();
+            let response = [name.as_bytes(), &buffer[..length]].concat();
+            socket.send_to(&response, from).await.unwrap();
         }
     });
     (address, task)
@@ -242,7 +242,7 @@ async fn packets_of_a_client_go_to_one_replica_until_it_is_down() {
     for _ in 0..5 {
         answers.extend(exchange(&one, "1").await);
     }
-    assert!(answers.len() >= 3 && answers.iter().all(|answer| answer == "b1"), "{answers:?}");
+    assert!(answers.len() >= 3 && answers.iter().all(|response| response == "b1"), "{answers:?}");
 }
 
 #[tokio::test]

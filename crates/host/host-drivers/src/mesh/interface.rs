@@ -30,7 +30,7 @@ pub async fn remove() -> io::Result<()> {
     let interface = Interface::connect()?;
     if let Ok(index) = if_nametoindex(INTERFACE)
         && let Err(error) = interface.0.link().del(index).execute().await
-        // A TUN device also goes when it is closed.
+        // A TUN device is also removed when it is closed.
         && if_nametoindex(INTERFACE).is_ok()
     {
         return Err(io_error(error));

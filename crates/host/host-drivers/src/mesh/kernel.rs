@@ -1,4 +1,4 @@
-//! Configures kernel WireGuard over generic netlink. The kernel answers within the call, so nothing here waits.
+//! Configures kernel WireGuard over generic netlink. The kernel responds synchronously, so no call blocks.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -116,9 +116,9 @@ pub async fn serve(options: Options, shutdown: impl Future<Output = ()>) -> Resu
         loop {
             let failing = netd.items.iter().any(|item| item.error.is_some());
             tokio::select! {
-                Some((request, answer)) = requests.recv() => {
+                Some((request, reply)) = requests.recv() => {
                     // The request is applied even if the client has disconnected.
-                    let _ = answer.send(netd.handle_request(request).await);
+                    let _ = reply.send(netd.handle_request(request).await);
                 }
                 () = sleep_until(due), if failing => {
                     netd.apply().await;

@@ -30,7 +30,7 @@ const NESTED: u16 = 0x8000;
 const TCP_STATE: [u16; 3] = [4, 1, 1];
 const CLOSED: [&[u8]; 2] = [&[7], &[8]];
 
-/// Where UDP flows are supposed to go.
+/// The expected destinations of UDP flows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UdpRoutes {
     /// The published UDP ports.

@@ -354,7 +354,7 @@ async fn engine_errors_are_classified_by_remedy() {
         let context = format!("{action:?} {reply:?}");
         fake.on(path, reply);
         let outcome = engine.apply(action, &desired).await;
-        assert_eq!(outcome.err().map(|trouble| trouble.kind), expected, "{context}");
+        assert_eq!(outcome.err().map(|error| error.kind), expected, "{context}");
     }
 }
 

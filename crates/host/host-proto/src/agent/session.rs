@@ -3,12 +3,12 @@
 //! ```text
 //! Off ─ Start ─▶ Connecting ─▶ Greeting ─ hello_ack ─▶ Open
 //!                   ▲  └─────────┴── failure ───────────┤
-//!                   └─ pause over ─ Waiting ◀───────────┴─▶ Closing ─▶ Waiting or Stopped
-//! host_removed: Removed, for good (R7)
+//!                   └─ delay ends ─ Waiting ◀───────────┴─▶ Closing ─▶ Waiting or Stopped
+//! host_removed: Removed, permanently (R7)
 //! ```
 //!
-//! Contract: call [`Session::handle`] for everything that happens, carry out what [`Session::poll_output`] gives in that
-//! order, and come back with [`Input::Timer`] no later than [`Session::poll_timeout`].
+//! Contract: call [`Session::handle`] for every event, execute the outputs of [`Session::poll_output`] in order, and
+//! deliver [`Input::Timer`] no later than [`Session::poll_timeout`].
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use super::backoff::Backoff;
 use super::outbox::Outbox;
 use super::reconnect::{DisconnectHints, RetryDecision};
-use super::{Event, Failure, Input, OfflineCause, Output, TokenChoice, reconnect as pause};
+use super::{Event, Failure, Input, OfflineCause, Output, TokenChoice, reconnect};
 use crate::frame::Frame;
 use crate::generation::StateVersion;
 use crate::limits::STABLE_AFTER;
@@ -242,7 +242,7 @@ impl Session {
         if let Some(error) = &self.hints.error {
             reason = format!("{reason}: {}", error.message);
         }
-        match pause::decide(failure, &self.hints, &mut self.backoff) {
+        match reconnect::decide(failure, &self.hints, &mut self.backoff) {
             RetryDecision::Never => self.handle_removed(reason),
             RetryDecision::Retry(OfflineCause::Unauthorized, _)
                 if self.has_previous && !self.previous_tried =>

@@ -1,5 +1,5 @@
 //! The foreign containers that an adoption stops, and restores if it fails. This is the one exception to STATE-8, and a
-//! host carries it out only if it permits host access.
+//! host executes it only if it permits host access.
 
 use serde::{Deserialize, Serialize};
 

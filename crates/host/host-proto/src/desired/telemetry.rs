@@ -1,4 +1,4 @@
-//! What a host needs to send a project's logs and request metrics to that project's Collector.
+//! Settings for exporting a project's logs and request metrics to that project's Collector.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};

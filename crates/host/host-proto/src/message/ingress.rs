@@ -1,4 +1,4 @@
-//! What ingress hosts report: results of certificate orders (REQ-10), backends in use and request counters.
+//! Reports from ingress hosts: results of certificate orders (REQ-10), backends in use and request counters.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -233,7 +233,7 @@ pub enum SubnetUser {
     Unknown,
 }
 
-/// The answer to `hello` (CONNECT-4).
+/// Response to `hello` (CONNECT-4).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HelloAck {
     /// Correlates the logs of both sides.
@@ -304,7 +304,7 @@ pub struct Ping {
     pub t_us: u64,
 }
 
-/// The answer to `ping`.
+/// Response to `ping`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Pong {

@@ -92,7 +92,8 @@ pub struct ReplicaStatus {
     pub replicas: Vec<ReplicaReport>,
 }
 
-/// The operator removed this host (R7). It discards its token; its containers stay until `uninstall`.
+/// The operator removed this host (R7). It discards its token; its containers stay until `muster agent leave
+/// --remove-containers`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostRemoved {

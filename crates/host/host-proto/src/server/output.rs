@@ -42,7 +42,7 @@ pub enum Output {
     },
     /// Whether the host is stalled although its socket is alive (R18). Emitted on change.
     Degraded(bool),
-    /// The answer to [`super::Input::Probe`], within five seconds.
+    /// The result of [`super::Input::Probe`], within five seconds.
     Probed {
         /// Whether any frame was received.
         alive: bool,

@@ -39,7 +39,7 @@ struct SentState {
     adopting: Option<u64>,
 }
 
-/// What to do with a computed state.
+/// The decision whether to send a computed state.
 pub(super) enum SendDecision {
     Send,
     /// The state is unchanged.

@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! Greeting ─ hello ─▶ Deciding ─ Admit ─▶ Open ─▶ Closed
-//!     └─ 5 s, nonsense ──┴─ Refuse, silence ──────▲
+//!     └─ 5 s, bad frame ─┴─ Refuse, timeout ──────▲
 //! ```
 //!
-//! Contract: call [`Session::handle`] for everything that happens, carry out what [`Session::poll_output`] gives in that
-//! order, and come back with [`Input::Timer`] no later than [`Session::poll_timeout`].
+//! Contract: call [`Session::handle`] for every event, execute the outputs of [`Session::poll_output`] in order, and
+//! deliver [`Input::Timer`] no later than [`Session::poll_timeout`].
 
 use std::collections::VecDeque;
 use std::time::Duration;

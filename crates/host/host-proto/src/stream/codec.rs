@@ -21,7 +21,7 @@ pub enum Payload {
     Data(Channel, Vec<u8>),
     /// Kind 4: the sender has no more data.
     Eof,
-    /// Kind 5: how many bytes the receiver has consumed in all.
+    /// Kind 5: the total number of bytes that the receiver has consumed.
     Ack(u64),
     /// Kind 6, to the host.
     Resize(TerminalSize),

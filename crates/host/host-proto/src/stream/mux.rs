@@ -1,5 +1,5 @@
 //! The streams of one connection, without I/O. The socket's task calls [`Mux::receive`], which never waits, and
-//! [`Mux::poll_transmit`], which serves the streams in turn. Each stream's own task holds a [`Stream`].
+//! [`Mux::poll_transmit`], which serves the streams round-robin. Each stream's own task holds a [`Stream`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -363,8 +363,8 @@ impl Outbound {
 /// Queues a payload. Data joins the last chunk of its channel if that stays within `limit` bytes.
 fn append(queue: &mut VecDeque<Payload>, payload: Payload, limit: usize) {
     if let Payload::Data(channel, data) = &payload {
-        let reach = if queue.len() > MAX_CHUNKS { queue.len() } else { 1 };
-        let last = queue.iter_mut().rev().take(reach).find_map(|queued| match queued {
+        let lookback = if queue.len() > MAX_CHUNKS { queue.len() } else { 1 };
+        let last = queue.iter_mut().rev().take(lookback).find_map(|queued| match queued {
             Payload::Data(same, chunk) if same == channel => Some(chunk),
             _ => None,
         });

@@ -16,7 +16,7 @@ use super::transport::Transport;
 use super::{complete, failure, new_order, register, transport, with_ca_timeout};
 
 const PROVIDER_TIMEOUT: Duration = Duration::from_secs(60);
-/// The lowest that Cloudflare accepts.
+/// The lowest TTL that Cloudflare accepts.
 const TTL: u32 = 60;
 
 /// A DNS provider that publishes challenge records.

@@ -130,7 +130,7 @@ fn writes(other: &Container, spec: &ReplicaSpec, claim: &Exclusive<'_>) -> bool 
     let is_subpath = claim.storage.volume.is_some() && !claim.storage.path.is_empty();
     other.mounts.iter().filter(|it| !it.read_only).any(|it| {
         // The engine does not list a volume's subpath, so the mount point tells subpaths apart.
-        let elsewhere = is_subpath && it.storage.path.is_empty() && it.target != claim.target;
-        !elsewhere && claim.storage.conflicts(&it.storage, related)
+        let is_other_subpath = is_subpath && it.storage.path.is_empty() && it.target != claim.target;
+        !is_other_subpath && claim.storage.conflicts(&it.storage, related)
     })
 }

@@ -1,4 +1,4 @@
-//! Formats a plan for `muster diff`, logs, and tests that compare whole plans.
+//! Formats a plan for logs, and for tests that compare whole plans.
 
 use std::fmt;
 

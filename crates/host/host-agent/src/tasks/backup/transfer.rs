@@ -100,7 +100,7 @@ impl Remote {
     }
 }
 
-/// Where the parts of an upload go.
+/// The destination of the parts of an upload.
 trait PartSink {
     fn put(
         &mut self,

@@ -74,14 +74,14 @@ fn send(client: &str, message: &Message, transport: Transport) -> Option<Message
 
 /// Summarizes a response as its code, sorted data, and `SOA` if it is empty. Returns `ask` for a forwarded query.
 fn check(client: &str, name: &str, kind: RecordType) -> String {
-    let Some(answer) = send(client, &question(name, kind), Transport::Udp) else { return "ask".to_owned() };
-    assert!(answer.answers.iter().chain(&answer.authorities).all(|record| record.ttl == 2));
-    assert_eq!(answer.metadata.authoritative, answer.metadata.response_code != ResponseCode::Refused);
-    assert!(answer.metadata.recursion_available && answer.metadata.recursion_desired);
-    let mut data: Vec<_> = answer.answers.iter().map(|record| record.data.to_string()).collect();
+    let Some(response) = send(client, &question(name, kind), Transport::Udp) else { return "ask".to_owned() };
+    assert!(response.answers.iter().chain(&response.authorities).all(|record| record.ttl == 2));
+    assert_eq!(response.metadata.authoritative, response.metadata.response_code != ResponseCode::Refused);
+    assert!(response.metadata.recursion_available && response.metadata.recursion_desired);
+    let mut data: Vec<_> = response.answers.iter().map(|record| record.data.to_string()).collect();
     data.sort();
-    data.extend(answer.authorities.iter().map(|record| record.record_type().to_string()));
-    format!("{} {}", u16::from(answer.metadata.response_code), data.join(" ")).trim().to_owned()
+    data.extend(response.authorities.iter().map(|record| record.record_type().to_string()));
+    format!("{} {}", u16::from(response.metadata.response_code), data.join(" ")).trim().to_owned()
 }
 
 const MEMBER: &str = "10.208.1.7";
@@ -162,12 +162,12 @@ fn reverse_lookups_of_managed_addresses_are_not_forwarded() {
 
 #[test]
 fn the_order_of_addresses_changes() {
-    let mut firsts = std::collections::HashSet::new();
+    let mut first_addresses = std::collections::HashSet::new();
     for _ in 0..64 {
-        let answer = send(MEMBER, &question("web", RecordType::A), Transport::Udp).unwrap();
-        firsts.insert(answer.answers[0].data.to_string());
+        let response = send(MEMBER, &question("web", RecordType::A), Transport::Udp).unwrap();
+        first_addresses.insert(response.answers[0].data.to_string());
     }
-    assert_eq!(firsts.len(), 2);
+    assert_eq!(first_addresses.len(), 2);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn invalid_queries_get_errors_and_non_queries_are_ignored() {
     let code = |change: &dyn Fn(&mut Message)| {
         let mut message = question("web", RecordType::A);
         change(&mut message);
-        send(MEMBER, &message, Transport::Udp).map(|answer| answer.metadata.response_code)
+        send(MEMBER, &message, Transport::Udp).map(|response| response.metadata.response_code)
     };
     assert_eq!(code(&|message| message.metadata.op_code = OpCode::Update), Some(ResponseCode::NotImp));
     assert_eq!(code(&|message| message.queries.clear()), Some(ResponseCode::FormErr));

@@ -63,11 +63,11 @@ fn question(name: &str) -> Vec<u8> {
     message.to_vec().unwrap()
 }
 
-fn summary(question: &[u8], answer: &[u8]) -> String {
-    assert_eq!(question[..2], answer[..2], "the number of the question");
-    let answer = Message::from_vec(answer).unwrap();
-    let data: Vec<_> = answer.answers.iter().map(|record| record.data.to_string()).collect();
-    format!("{} {}", u16::from(answer.metadata.response_code), data.join(" ")).trim().to_owned()
+fn summary(question: &[u8], response: &[u8]) -> String {
+    assert_eq!(question[..2], response[..2], "the number of the question");
+    let response = Message::from_vec(response).unwrap();
+    let data: Vec<_> = response.answers.iter().map(|record| record.data.to_string()).collect();
+    format!("{} {}", u16::from(response.metadata.response_code), data.join(" ")).trim().to_owned()
 }
 
 async fn over_udp(address: SocketAddr, name: &str) -> io::Result<String> {
@@ -89,9 +89,9 @@ async fn over_tcp(address: SocketAddr, names: &[&str]) -> Vec<String> {
         let question = question(name);
         stream.write_u16(question.len().try_into().unwrap()).await.unwrap();
         stream.write_all(&question).await.unwrap();
-        let mut answer = vec![0; usize::from(stream.read_u16().await.unwrap())];
-        stream.read_exact(&mut answer).await.unwrap();
-        answers.push(summary(&question, &answer));
+        let mut response = vec![0; usize::from(stream.read_u16().await.unwrap())];
+        stream.read_exact(&mut response).await.unwrap();
+        answers.push(summary(&question, &response));
     }
     answers
 }
@@ -128,9 +128,9 @@ async fn fake_upstream(ip: &str, port: u16, code: ResponseCode) -> u16 {
             let (mut stream, _) = tcp.accept().await.unwrap();
             let mut bytes = vec![0; usize::from(stream.read_u16().await.unwrap())];
             stream.read_exact(&mut bytes).await.unwrap();
-            let answer = reply(&bytes);
-            stream.write_u16(answer.len().try_into().unwrap()).await.unwrap();
-            stream.write_all(&answer).await.unwrap();
+            let response = reply(&bytes);
+            stream.write_u16(response.len().try_into().unwrap()).await.unwrap();
+            stream.write_all(&response).await.unwrap();
         }
     });
     port
@@ -240,8 +240,8 @@ async fn hundreds_of_queries_wait_for_a_slow_upstream_after_trying_the_next() {
         held.push((Message::from_vec(&buffer[..length]).unwrap().into_response(), from));
     }
     timeout(TCP_TIMEOUT, silent.recv(&mut buffer)).await.unwrap().unwrap();
-    for (answer, to) in held {
-        slow.send_to(&answer.to_vec().unwrap(), to).await.unwrap();
+    for (response, to) in held {
+        slow.send_to(&response.to_vec().unwrap(), to).await.unwrap();
     }
     let answers: Vec<String> = clients.join_all().await.into_iter().map(Result::unwrap).collect();
     assert_eq!(answers, ["0"; QUERIES]);

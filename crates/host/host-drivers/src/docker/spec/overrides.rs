@@ -78,8 +78,8 @@ fn limit_log(log: &mut Value, spec: &ReplicaSpec) {
 /// Lists are appended and maps extended. A log driver takes none of our options.
 fn merge(parent: &mut Value, field: &str, value: Value) {
     match (&mut parent[field], value) {
-        (Value::Array(ours), Value::Array(theirs)) => ours.extend(theirs),
-        (Value::Object(ours), Value::Object(theirs)) if field != "LogConfig" => ours.extend(theirs),
-        (ours, theirs) => *ours = theirs,
+        (Value::Array(base), Value::Array(overlay)) => base.extend(overlay),
+        (Value::Object(base), Value::Object(overlay)) if field != "LogConfig" => base.extend(overlay),
+        (base, overlay) => *base = overlay,
     }
 }

@@ -18,7 +18,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(12);
 const SETTLE_DELAY: Duration = Duration::from_secs(10);
 const MAX_SERVERS: usize = 16;
 
-/// A server that does not answer is left out. If none does, as behind a firewall, the CA is asked after the full wait.
+/// A server that does not respond is skipped. If none does, as behind a firewall, the CA is asked after the full wait.
 pub(super) async fn wait(txt: TxtRecord<'_>, configured: &[String]) -> Result<(), String> {
     let mut servers = configured.to_vec();
     if servers.is_empty() {
