@@ -119,7 +119,7 @@ fuzz_target!(|input: &[u8]| {
     let session = AgentSession::new(settings(transport), 1).expect("the default settings are good");
     let now = Moment(0);
     let mut driver = Driver { session, transport, now, last: None, applying: None, stopped: false };
-    while let Some((kind, event)) = next(&mut input) {
+    while let Some((kind, event)) = next_event(&mut input) {
         driver.event(kind, event);
     }
 });

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use host_proto::agent::{self, Failure};
 use host_proto::message::{AgentBuild, Facts, Foreign, Hello, Identity, Pong, ProtocolVersion};
-use host_proto::server::{self, Welcome};
-use host_proto::{DesiredState, Frame, Mark, Moment, Secret, ToAgent, ToServer};
+use host_proto::server::{self, SessionParams};
+use host_proto::{DesiredState, Frame, Moment, Secret, StateVersion, ToAgent, ToServer};
 use libfuzzer_sys::fuzz_target;
 
 fn hello() -> Hello {
@@ -48,7 +48,7 @@ fn next_event<'a>(input: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
 
 struct Host {
     session: agent::Session,
-    applied: Option<Mark>,
+    applied: Option<StateVersion>,
     sent: VecDeque<String>,
 }
 
@@ -77,7 +77,7 @@ impl Host {
                     let same = self.applied.as_ref().filter(|applied| applied.epoch == state.epoch);
                     assert!(same.is_none_or(|applied| applied.generation < state.generation));
                     assert!(same.is_some() || adopt, "a new epoch is adopted");
-                    self.applied = Some(Mark::new(state.epoch, state.generation));
+                    self.applied = Some(StateVersion::new(state.epoch, state.generation));
                 }
                 _ => {}
             }
@@ -103,16 +103,16 @@ fn drive_server(
                 session.handle(now, server::Input::Sent);
             }
             server::Output::Hello(_) => {
-                let welcome = Welcome {
+                let params = SessionParams {
                     session_id: "ses_1".parse().expect("an id"),
                     session_secret: Secret::new("s"),
                     time_at: String::new(),
                     notice: None,
                     reconnect_spread: Duration::ZERO,
-                    stored: Mark::new("e", 3),
+                    stored: StateVersion::new("e", 3),
                     token_age: Duration::from_secs(29 * 24 * 60 * 60),
                 };
-                session.handle(now, server::Input::Admit(welcome));
+                session.handle(now, server::Input::Admit(params));
             }
             server::Output::Plan(plan) if plan.above < 1 << 52 => {
                 let epoch = if plan.above == 0 { "new" } else { "e" };
@@ -135,7 +135,7 @@ fuzz_target!(|input: &[u8]| {
     };
     let mut server = server::Session::new(now, server::Settings::default());
     let (mut input, mut sent) = (input, VecDeque::new());
-    while let Some((kind, bytes)) = next(&mut input) {
+    while let Some((kind, bytes)) = next_event(&mut input) {
         let text = || String::from_utf8_lossy(bytes).into_owned();
         // An empty event delivers the peer's oldest message, so that a run without a corpus gets past the handshake.
         let message =

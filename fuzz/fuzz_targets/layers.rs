@@ -2,7 +2,7 @@
 
 #![no_main]
 
-use agent_config::secret::template::{Filling, Template};
+use agent_config::secret::template::{Substitution, Template};
 use agent_config::{ConfigFile, ConfigFiles, bridge, layers, yaml};
 use libfuzzer_sys::fuzz_target;
 use model::document::tree::{Node, Value};
@@ -36,10 +36,10 @@ fuzz_target!(|text: &str| {
 
     let Ok(layers::Composed { files: Some(merged), .. }) = layers::compose(&[&base, &layer]) else { return };
     let Ok(template) = Template::of(&merged) else { return };
-    let holes = template.holes();
+    let placeholders = template.placeholders();
     let shapes = |value: &str| -> Vec<_> {
-        let files =
-            template.fill(|n| Filling::Value(if holes[n].check(value).is_ok() { value } else { "1" }));
+        let files = template
+            .fill(|n| Substitution::Value(if placeholders[n].check(value).is_ok() { value } else { "1" }));
         files
             .iter()
             .map(|file| yaml::parse(file.body.as_bytes()).ok().map(|it| it.as_deref().map(shape)))

@@ -45,7 +45,7 @@ fuzz_target!(|input: &[u8]| {
     let uid = InstanceUid::try_from_slice(&[7; 16]).expect("16 bytes");
     let mut session = ServerSession::new(uid, Transport::WebSocket);
     let mut now = Moment(0);
-    while let Some((kind, event)) = next(&mut input) {
+    while let Some((kind, event)) = next_event(&mut input) {
         match kind % 8 {
             0 => now = now + Duration::from_secs(u64::from(kind) * 7),
             1 => session.attach(now, Transport::Http),

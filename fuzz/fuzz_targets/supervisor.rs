@@ -30,6 +30,6 @@ fuzz_target!(|bytes: &[u8]| {
     if let Ok(printed) = yaml::print(&tree)
         && let Ok(Some(again)) = yaml::parse(printed.as_bytes())
     {
-        assert!(tree.same(&again), "{printed}");
+        assert!(tree.is_equivalent(&again), "{printed}");
     }
 });

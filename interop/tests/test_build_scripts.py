@@ -27,7 +27,7 @@ def install_tool(world, name, body):
 
 def test_build_without_a_console_fails_with_the_cause(world):
     install_tool(world, "old-npm", "echo 'Unsupported engine' >&2; exit 1")
-    errors = build_script(world, "control-plane")
+    errors = build_script(world, "assembly/control-plane")
     check("cannot run npm" in errors() and "Node.js 20.19" in errors(), errors())
     (world.folder / "old-npm").rename(world.folder / "npm")
     check("Unsupported engine" in errors(), errors())
@@ -39,6 +39,6 @@ def test_build_without_a_console_fails_with_the_cause(world):
 def test_build_without_a_static_libc_names_the_package(world):
     # GCC prints the bare name of a file that it cannot find.
     install_tool(world, "cc", 'echo "${1#*=}"')
-    errors = build_script(world, "muster")
+    errors = build_script(world, "assembly/muster")
     check("glibc-static" in errors(CARGO_CFG_TARGET_OS="linux", CARGO_CFG_TARGET_ENV="gnu"), "the error names the package")
     check(not errors(CARGO_CFG_TARGET_OS="macos"), "only Linux needs a static libc")
