@@ -1,6 +1,6 @@
-//! Parses Compose files according to the Compose specification and converts them to `model::service` types. Unsupported
-//! keys are reported with their line and a suggested fix. The crate does no I/O: files and variables are arguments, and
-//! paths are never opened.
+//! Parses Compose files according to the Compose specification and converts them to `hosting_model::service` types.
+//! Unsupported keys are reported with their line and a suggested fix. The crate does no I/O: files and variables are
+//! arguments, and paths are never opened.
 //!
 //! Reading order: `parse` here; `read` (merges files, variables and `extends` into one tree); `walk` (traverses that
 //! tree); `project`, `service` and `keys`, plus one module per larger section; `check` (project-wide validation).
@@ -114,7 +114,7 @@ pub struct Input<'a> {
 /// A parsed Compose project.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Project {
-    /// The project name; see `model::service::is_name`.
+    /// The project name; see `hosting_model::service::is_name`.
     pub name: String,
     /// Services enabled by the active profiles, sorted by name.
     pub services: Vec<Service>,

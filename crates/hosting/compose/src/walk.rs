@@ -172,7 +172,7 @@ impl Cursor {
         values::bytes(&text).map_err(|reason| problems.error(self, reason)).ok()
     }
 
-    /// A number of processors such as `0.5`, in thousandths.
+    /// A CPU count such as `0.5`, in millicores.
     pub(super) fn cpu_millis(&self, problems: &mut Problems<'_>) -> Option<u64> {
         let text = self.text(problems)?;
         values::cpu_millis(&text).map_err(|reason| problems.error(self, reason)).ok()

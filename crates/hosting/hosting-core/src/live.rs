@@ -308,10 +308,10 @@ impl LiveHosts {
     }
 
     /// Queues a command for a host's connection. Returns `false` if there is none or its queue is full.
-    pub fn send_command(&self, id: &HostId, errand: LinkCommand) -> bool {
+    pub fn send_command(&self, id: &HostId, command: LinkCommand) -> bool {
         let hosts = lock(&self.hosts);
         let link = hosts.get(id).and_then(|entry| entry.link.as_ref());
-        link.is_some_and(|link| link.commands.try_send(errand).is_ok())
+        link.is_some_and(|link| link.commands.try_send(command).is_ok())
     }
 
     /// Records that a state is being sent to a host. Returns `false` if a newer connection has replaced this one.

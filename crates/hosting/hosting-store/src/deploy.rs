@@ -6,7 +6,7 @@ use hosting_model::hosting::{
     Deployment, DeploymentId, DeploymentItem, DeploymentState, ItemOutcome, Project, Release, Service,
 };
 use model::UnixMillis;
-use serde_json::json as value;
+use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -147,7 +147,7 @@ fn begin(
         &new.project.id,
         new.releases.iter().any(|it| !it.spec.domains.is_empty()),
     )?;
-    let mut details = value!({ "deployment": id, "services": new.items.len(), "message": new.message });
+    let mut details = json!({ "deployment": id, "services": new.items.len(), "message": new.message });
     for (key, detail) in entry.after.iter().filter_map(|it| it.as_object()).flatten() {
         details[key] = detail.clone();
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use host_proto::id::{FileId, ProjectId};
 use hosting_model::hosting::{FileKind, FileVersion, RegistryCredential};
 use model::UnixMillis;
-use serde_json::json as value;
+use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -73,7 +73,7 @@ impl Store {
                     new.created_by,
                     new.created_at.0,
                 ])?;
-            let details = value!({ "version": number, "size_bytes": new.size_bytes });
+            let details = json!({ "version": number, "size_bytes": new.size_bytes });
             audit::record(db, &entry.with(None, Some(details)))?;
             let version = FileVersion {
                 id: new.id.clone(),
@@ -178,7 +178,7 @@ impl Store {
             if is_new {
                 registry_grants::grant_default(db.conn, &credential.registry)?;
             }
-            let details = value!({ "username": credential.username });
+            let details = json!({ "username": credential.username });
             audit::record(db, &entry.with(None, Some(details)))
         })
         .await

@@ -148,12 +148,12 @@ fn try_join(db: &mut Db<'_>, attempt: &JoinAttempt, entry: &AuditEntry) -> Resul
         used_by,
     };
     let others = same_machine_or_key(db.conn, attempt)?;
-    let applicant = JoinCandidate {
+    let candidate = JoinCandidate {
         machine_id: &attempt.machine_id,
         wg_public_key: &attempt.wg_public_key,
         instance_id: &attempt.instance_id,
     };
-    let (host, is_retry) = match decide(&record, applicant, &others) {
+    let (host, is_retry) = match decide(&record, candidate, &others) {
         JoinVerdict::Create => match new_host(db.conn, attempt, &token)? {
             Some(host) => {
                 hosts::insert(db.conn, &host)?;

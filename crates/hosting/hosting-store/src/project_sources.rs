@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use host_proto::id::ProjectId;
 use hosting_model::hosting::DeploymentId;
 use model::UnixMillis;
-use serde_json::json as value;
+use serde_json::json;
 use store::audit;
 use store::audit::AuditEntry;
 use store::error::StoreError;
@@ -200,6 +200,6 @@ fn change(
     if set.is_empty() && removed.is_empty() {
         return Ok(());
     }
-    let details = value!({ "set": set, "removed": removed });
+    let details = json!({ "set": set, "removed": removed });
     audit::record(db, &AuditEntry { action: "project.set-variables", ..entry.with(None, Some(details)) })
 }

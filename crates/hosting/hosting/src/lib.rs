@@ -1,5 +1,5 @@
-//! The routes of hosting, and the features that build on `hosting-core`. Each module is one feature, with its routes and
-//! background task. `hosts` speaks the protocol with host agents.
+//! Hosting HTTP routes and the features built on `hosting-core`. Each feature module holds its routes and background
+//! task. `hosts` implements the server side of the host agent protocol.
 
 mod alerts;
 mod availability;

@@ -25,7 +25,7 @@ pub fn free_subnet(range: Subnet, used: &[Subnet], after: Option<Subnet>) -> Opt
 
 /// Returns the next free address in a subnet after the last one allocated. It skips the network address, the bridge
 /// (second) and the broadcast address. The last quarter is reserved for foreign containers that the engine attaches
-/// (`Subnet::for_others`), and is used only when nothing else is left.
+/// (`Subnet::dynamic_range`), and is used only when nothing else is left.
 pub fn free_ip(subnet: Subnet, used: &BTreeSet<Ipv4Addr>, after: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
     let first = u64::from(subnet.first()) + 2;
     let count = subnet.size().checked_sub(3)?;

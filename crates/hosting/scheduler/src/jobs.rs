@@ -275,8 +275,8 @@ impl<'a> JobWorld<'a> {
             return match evaluate_prepared(replica, &release, self.now) {
                 Verdict::Ready => Some(JobChange::Start(run.id.clone(), replica.id.clone())),
                 Verdict::Failed(cause) => end(Status::Failed, &cause),
-                Verdict::Pending { recheck_at: look_at } => {
-                    step.requeue_by(look_at);
+                Verdict::Pending { recheck_at } => {
+                    step.requeue_by(recheck_at);
                     None
                 }
             };

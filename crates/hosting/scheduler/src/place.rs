@@ -13,7 +13,7 @@ use crate::blocks::usable_network;
 use crate::capacity::{NetworkCapacity, remaining_capacity};
 use crate::mobility::has_old_agent;
 use crate::world::{HostView, Presence};
-use crate::{leftover as left, platform, spread};
+use crate::{leftover, platform, spread};
 
 /// Why a host cannot take a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -185,7 +185,7 @@ pub fn place(
     if let Some(missing) = undefined_reference(release) {
         return PlacementResult::blocked(missing);
     }
-    let volume_hosts = match left::existing_volume_hosts(world, release, hosts) {
+    let volume_hosts = match leftover::existing_volume_hosts(world, release, hosts) {
         Ok(volume_hosts) => volume_hosts,
         Err(blocked) => {
             return PlacementResult {
@@ -216,7 +216,7 @@ pub fn place(
         }
     }
     // Any host may have existing data for a new volume.
-    let needs_all_hosts = left::new_volumes(world, release).next().is_some()
+    let needs_all_hosts = leftover::new_volumes(world, release).next().is_some()
         || release.spec.scale == Scale::Global
         || hosts.iter().all(|view| missing_networks(world, &release.spec.shared.networks, view) > 0);
     let project_hosts = hosts_in_use(world);

@@ -54,11 +54,16 @@ pub fn deadline_ms(release: &Release) -> u64 {
 
 /// Evaluates a replica that is starting.
 pub fn evaluate(replica: &Replica, release: &Release, now: UnixMillis) -> Verdict {
-    judge_with_uptime(replica, release, SETTLE_MS, now)
+    evaluate_with_uptime(replica, release, SETTLE_MS, now)
 }
 
-/// Like [`judge`], but a replica without a health check must have been running for `uptime_ms`.
-pub fn judge_with_uptime(replica: &Replica, release: &Release, uptime_ms: u64, now: UnixMillis) -> Verdict {
+/// Like [`evaluate`], but a replica without a health check must have been running for `uptime_ms`.
+pub fn evaluate_with_uptime(
+    replica: &Replica,
+    release: &Release,
+    uptime_ms: u64,
+    now: UnixMillis,
+) -> Verdict {
     let deadline = add_ms(replica.phase_since, deadline_ms(release));
     let Some(report) = &replica.report else {
         return pending_until(deadline, now, || "its host did not report that it started".to_owned());

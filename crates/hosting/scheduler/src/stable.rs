@@ -118,13 +118,13 @@ pub(crate) fn add(
         for service in &project.services {
             let Some(slots) = place.spec.stable.services.get(&service.name) else { continue };
             let all: Vec<_> = replicas.iter().copied().filter(|it| it.service_id == service.id).collect();
-            let answering = dns_targets(&all);
+            let targets = dns_targets(&all);
             for (number, ip) in slots {
                 let own: Vec<_> = all.iter().copied().filter(|it| slot(it) == *number).collect();
                 let mut backends: Vec<_> =
-                    answering.iter().filter(|it| slot(it) == *number).filter_map(ip_of).collect();
+                    targets.iter().filter(|it| slot(it) == *number).filter_map(ip_of).collect();
                 if backends.is_empty() {
-                    backends = answering.iter().filter_map(ip_of).collect();
+                    backends = targets.iter().filter_map(ip_of).collect();
                 }
                 let releases = || own.iter().filter_map(|it| project.release_of(it));
                 let is_named = |it: &&&Replica| {

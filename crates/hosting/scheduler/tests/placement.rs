@@ -368,8 +368,8 @@ proptest! {
     #[test]
     fn next_replica_goes_to_least_used_value(
         hosts in prop::collection::vec((prop::option::of(0..4_u8), any::<bool>()), 1..9),
-        there in prop::collection::vec(any::<prop::sample::Index>(), 0..12),
-        coming in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
+        placed in prop::collection::vec(any::<prop::sample::Index>(), 0..12),
+        pending in prop::collection::vec(any::<prop::sample::Index>(), 0..6),
         over_hosts in any::<bool>(),
     ) {
         let views = hosts.iter().zip(1..).map(|((zone, up), number)| {
@@ -380,13 +380,13 @@ proptest! {
         let over = if over_hosts { Spread::Hosts } else { Spread::Label("zone".to_owned()) };
         let mut fleet = Fleet::new(Some(over), 20, views.collect());
         let release = fleet.release().id.clone();
-        for (at, number) in there.iter().zip(1..) {
+        for (at, number) in placed.iter().zip(1..) {
             fleet.add_serving_replica(number, &release, at.index(hosts.len()));
         }
-        let coming: Vec<usize> = coming.iter().map(|it| it.index(hosts.len())).collect();
-        let ids: Vec<HostId> = coming.iter().map(|it| fleet.hosts[*it].host.id.clone()).collect();
+        let pending: Vec<usize> = pending.iter().map(|it| it.index(hosts.len())).collect();
+        let ids: Vec<HostId> = pending.iter().map(|it| fleet.hosts[*it].host.id.clone()).collect();
         let value = |at: usize| if over_hosts { Some(at) } else { hosts[at].0.map(usize::from) };
-        let all: Vec<usize> = there.iter().map(|it| it.index(hosts.len())).chain(coming).collect();
+        let all: Vec<usize> = placed.iter().map(|it| it.index(hosts.len())).chain(pending).collect();
         let count = |at: usize| all.iter().filter(|it| value(**it) == value(at)).count();
         let can: Vec<usize> = (0..hosts.len()).filter(|at| hosts[*at].1).collect();
         let chosen = fleet.next(&ids).map(|id| fleet.hosts.iter().position(|it| it.host.id == id).unwrap());

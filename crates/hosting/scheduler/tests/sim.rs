@@ -114,34 +114,38 @@ fn stop_first_creates_successor_before_stopping_one_at_a_time() {
 
 #[test]
 fn stop_first_stops_nothing_if_new_container_cannot_be_created() {
-    for fate in [Behavior::NoImage, Behavior::Silent] {
+    for behavior in [Behavior::NoImage, Behavior::Silent] {
         let mut sim = Sim::new();
         sim.deploy(&[("db", spec("db:1").order(Order::StopFirst))]);
         sim.finish();
         let before = sim.ids("db");
-        sim.set_behavior("db:2", fate);
+        sim.set_behavior("db:2", behavior);
         sim.deploy(&[("db", spec("db:2").order(Order::StopFirst))]);
-        sim.watch(move |sim| assert_eq!(sim.serving("db"), 1, "{fate:?}: the old release does not serve"));
+        sim.watch(move |sim| {
+            assert_eq!(sim.serving("db"), 1, "{behavior:?}: the old release does not serve");
+        });
         sim.finish();
-        assert_eq!((sim.state(), sim.ids("db")), (DeploymentState::RolledBack, before), "{fate:?}");
+        assert_eq!((sim.state(), sim.ids("db")), (DeploymentState::RolledBack, before), "{behavior:?}");
     }
 }
 
 #[test]
 fn bad_release_rolls_back_while_old_one_keeps_serving() {
-    for fate in
+    for behavior in
         [Behavior::NoImage, Behavior::NeverHealthy, Behavior::Exits, Behavior::Unhealthy, Behavior::Silent]
     {
         let mut sim = Sim::new();
         sim.deploy(&[("web", spec("web:1").replicas(2).with_health_check())]);
         sim.finish();
-        sim.set_behavior("web:2", fate);
+        sim.set_behavior("web:2", behavior);
         sim.deploy(&[("web", spec("web:2").replicas(2).with_health_check())]);
-        sim.watch(move |sim| assert_eq!(sim.serving("web"), 2, "{fate:?}: the old release does not serve"));
+        sim.watch(move |sim| {
+            assert_eq!(sim.serving("web"), 2, "{behavior:?}: the old release does not serve");
+        });
         sim.finish();
-        assert_eq!(sim.state(), DeploymentState::RolledBack, "{fate:?}");
-        assert_eq!(sim.images("web"), ["web:1", "web:1"], "{fate:?}");
-        assert!(sim.reason().starts_with("web: "), "{fate:?}: {}", sim.reason());
+        assert_eq!(sim.state(), DeploymentState::RolledBack, "{behavior:?}");
+        assert_eq!(sim.images("web"), ["web:1", "web:1"], "{behavior:?}");
+        assert!(sim.reason().starts_with("web: "), "{behavior:?}: {}", sim.reason());
     }
 }
 
@@ -185,16 +189,16 @@ fn scaling_leaves_remaining_replicas_untouched() {
 
 #[test]
 fn failed_scale_up_rolls_back_once_new_replicas_are_removed() {
-    for fate in [Behavior::NoImage, Behavior::Exits, Behavior::Silent] {
+    for behavior in [Behavior::NoImage, Behavior::Exits, Behavior::Silent] {
         let mut sim = Sim::new();
         sim.deploy(&[("web", spec("web:1").replicas(2))]);
         sim.finish();
         let before = sim.ids("web");
-        sim.set_behavior("web:1", fate);
+        sim.set_behavior("web:1", behavior);
         sim.deploy(&[("web", spec("web:1").replicas(4))]);
         sim.finish();
-        assert_eq!((sim.state(), sim.ids("web")), (DeploymentState::RolledBack, before), "{fate:?}");
-        assert!(!sim.reason().contains("not fully rolled back"), "{fate:?}: {}", sim.reason());
+        assert_eq!((sim.state(), sim.ids("web")), (DeploymentState::RolledBack, before), "{behavior:?}");
+        assert!(!sim.reason().contains("not fully rolled back"), "{behavior:?}: {}", sim.reason());
     }
 }
 
@@ -465,20 +469,20 @@ proptest! {
         steps in proptest::collection::vec((0..3usize, 1..4u32, 0..8u8, any::<bool>(), 0..40u32), 1..6),
     ) {
         let mut sim = Sim::new();
-        for (number, (service, count, fate, stop_first, hurry)) in steps.into_iter().enumerate() {
+        for (number, (service, count, behavior, stop_first, pause_steps)) in steps.into_iter().enumerate() {
             let names = ["a", "b", "c"];
             let image = format!("x:{number}");
-            if let Some(fate) = Behavior::from_index(fate) {
-                sim.set_behavior(&image, fate);
+            if let Some(behavior) = Behavior::from_index(behavior) {
+                sim.set_behavior(&image, behavior);
             }
             let order = if stop_first { Order::StopFirst } else { Order::StartFirst };
             let changed = spec(&image).replicas(count).order(order).with_health_check();
-            let mut wish: Vec<_> = sim.current();
-            wish.retain(|(name, _)| *name != names[service]);
-            wish.push((names[service], changed));
-            sim.deploy(&wish);
+            let mut specs: Vec<_> = sim.current();
+            specs.retain(|(name, _)| *name != names[service]);
+            specs.push((names[service], changed));
+            sim.deploy(&specs);
             // The next deployment may start before this one has finished.
-            sim.steps(hurry);
+            sim.steps(pause_steps);
         }
         sim.finish();
         sim.assert_converged();

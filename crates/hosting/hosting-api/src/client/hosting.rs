@@ -126,7 +126,7 @@ impl Client {
         change: &ChangeHost,
     ) -> Result<Host, ClientError> {
         let call = (Method::PATCH, &*host_path(host));
-        self.exchange(call, if_match, Some(change)).await.map(|answer| answer.value)
+        self.exchange(call, if_match, Some(change)).await.map(|response| response.value)
     }
 
     /// `DELETE /hosts/{host}`. With `force`, removes the host even if workloads are assigned to it.
@@ -176,7 +176,7 @@ impl Client {
         self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
     }
 
-    /// [`Client::plan_request`] with the destructive changes listed separately.
+    /// `POST /projects/{project}/plan`; the same call as [`Client::plan`].
     pub async fn deploy_plan(&self, project: &str, request: &Deploy) -> Result<Plan, ClientError> {
         self.send(Method::POST, &(project_path(project) + "/plan"), Some(request)).await
     }
@@ -393,7 +393,7 @@ impl Client {
         call: (Method, &str),
         body: Option<&B>,
     ) -> DeploymentResult {
-        self.exchange(call, None, body).await.map(|answer| answer.value)
+        self.exchange(call, None, body).await.map(|response| response.value)
     }
 
     async fn put<B: serde::Serialize>(&self, path: &str, body: &B) -> Result<(), ClientError> {

@@ -1,4 +1,4 @@
-//! Calls for domains, ingress settings and certificates.
+//! Client methods for domains, ingress settings and certificates.
 
 use api_base::ClientError;
 use api_base::client::path::{path_part, with_query};
@@ -31,7 +31,7 @@ impl Client {
     /// `POST /domains/{name}/retry`.
     pub async fn retry_domain(&self, name: &str) -> Result<(), ClientError> {
         let path = format!("/domains/{}/retry", path_part(name));
-        self.exchange((Method::POST, &path), None, None::<&()>).await.map(|answer| answer.value)
+        self.exchange((Method::POST, &path), None, None::<&()>).await.map(|response| response.value)
     }
 
     /// `GET /domain-rules`.

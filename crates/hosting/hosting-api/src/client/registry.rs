@@ -1,4 +1,4 @@
-//! Calls for the images in the built-in registry.
+//! Client methods for the images in the built-in registry.
 
 use api_base::ClientError;
 use api_base::client::{path_part, with_query};

@@ -1,4 +1,4 @@
-//! Calls for volumes, backups and restores.
+//! Client methods for volumes, backups and restores.
 
 use api_base::ClientError;
 use api_base::client::{path_part, with_query};

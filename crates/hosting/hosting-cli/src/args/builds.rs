@@ -1,4 +1,4 @@
-//! The command line of `muster builds`.
+//! Arguments of `muster builds`.
 
 use clap::{Args, Subcommand};
 
@@ -11,7 +11,7 @@ pub struct BuildsArgs {
     pub(crate) verb: BuildsVerb,
 }
 
-/// What to do with builds. `muster deploy` starts them.
+/// Subcommands of `muster builds`. `muster deploy` starts builds.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BuildsVerb {
     /// List builds, newest first

@@ -1,4 +1,4 @@
-//! The command line of `muster deploy`, `diff`, `deployments` and `projects`.
+//! Arguments of `muster deploy`, `diff`, `deployments` and `projects`.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use cli_base::args::{Connection, Consent, Output};
 
 use crate::complete::{Noun, names};
 
-/// Compose files, and what they are read with.
+/// Flags that select, load and build a Compose project.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ComposeArgs {
     /// Compose file, or - for standard input; later files override earlier ones. Defaults to compose.yaml, compose.yml,
@@ -46,7 +46,7 @@ pub(crate) struct ComposeArgs {
     pub(crate) pull: bool,
 }
 
-/// Whether to wait for a deployment: yes, unless somebody says otherwise.
+/// Flags that control waiting for a deployment. Waiting is the default.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DeployWaitArgs {
     /// Wait for the deployment to finish (default); exit code 1 on rollback, 6 on timeout
@@ -71,7 +71,7 @@ pub struct DeployArgs {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: DeployWaitArgs,
+    pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -112,7 +112,7 @@ pub struct DeploymentsArgs {
     pub(crate) verb: DeploymentsVerb,
 }
 
-/// What to do with deployments.
+/// Subcommands of `muster deployments`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeploymentsVerb {
     /// List deployments, newest first
@@ -182,7 +182,7 @@ pub struct ProjectsArgs {
     pub(crate) verb: ProjectsVerb,
 }
 
-/// What to do with projects.
+/// Subcommands of `muster projects`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProjectsVerb {
     /// List projects
@@ -291,7 +291,7 @@ pub(crate) struct ProjectsRedeploy {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: DeployWaitArgs,
+    pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -310,7 +310,7 @@ pub(crate) struct ProjectsRm {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: DeployWaitArgs,
+    pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }

@@ -1,4 +1,4 @@
-//! The command line of `muster hosts`.
+//! Arguments of `muster hosts`.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ pub struct HostsArgs {
     pub(crate) verb: HostsVerb,
 }
 
-/// What to do with hosts.
+/// Subcommands of `muster hosts`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum HostsVerb {
     /// Generate a join command and wait for the host to join
@@ -176,7 +176,7 @@ pub(crate) struct HostTokensArgs {
     pub(crate) verb: HostTokensVerb,
 }
 
-/// What to do with join tokens. `muster hosts add` makes them.
+/// Subcommands of `muster hosts tokens`. `muster hosts add` creates join tokens.
 #[derive(Debug, Subcommand)]
 pub(crate) enum HostTokensVerb {
     /// List join tokens, newest first
@@ -284,7 +284,7 @@ pub(crate) struct HostsUpgrade {
     pub(crate) connection: Connection,
 }
 
-/// What to do with upgrades. `muster hosts upgrade` starts one.
+/// Subcommands of `muster hosts upgrades`. `muster hosts upgrade` starts an upgrade.
 #[derive(Debug, Subcommand)]
 pub(crate) enum HostUpgradesVerb {
     /// List the last 20 upgrades

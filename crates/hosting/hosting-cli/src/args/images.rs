@@ -1,4 +1,4 @@
-//! The command line of `muster images`.
+//! Arguments of `muster images`.
 
 use clap::{Args, Subcommand};
 use cli_base::args::{Connection, Consent, Output};
@@ -13,7 +13,7 @@ pub struct ImagesArgs {
     pub(crate) verb: ImagesVerb,
 }
 
-/// What to do with images.
+/// Subcommands of `muster images`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImagesVerb {
     /// List images and the releases that use them
@@ -70,7 +70,7 @@ pub(crate) struct ImagesUpdate {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: DeployWaitArgs,
+    pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! The command line of `muster jobs`, and the arguments that it shares with `muster builds`.
+//! Arguments of `muster jobs`, and the arguments that it shares with `muster builds`.
 
 use clap::{Args, Subcommand};
 use cli_base::args::{Connection, Output};
@@ -12,7 +12,7 @@ pub struct JobsArgs {
     pub(crate) verb: JobsVerb,
 }
 
-/// What to do with jobs.
+/// Subcommands of `muster jobs`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum JobsVerb {
     /// List the jobs that services define, with their next and last runs

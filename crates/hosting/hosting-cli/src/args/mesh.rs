@@ -1,4 +1,4 @@
-//! The command line of `muster mesh`.
+//! Arguments of `muster mesh`.
 
 use clap::{ArgGroup, Args, Subcommand};
 use cli_base::args::{Connection, Output};
@@ -12,7 +12,7 @@ pub struct MeshArgs {
     pub(crate) verb: MeshVerb,
 }
 
-/// What to do with the mesh.
+/// Subcommands of `muster mesh`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MeshVerb {
     /// Show the health of the tunnels between hosts

@@ -1,4 +1,4 @@
-//! Flags of the workload commands: `muster services`, `ps`, `logs`, `secrets` and `registries`.
+//! Arguments of the workload commands: `muster services`, `ps`, `logs`, `secrets` and `registries`.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ pub struct ServicesArgs {
     pub(crate) verb: ServicesVerb,
 }
 
-/// What to do with services.
+/// Subcommands of `muster services`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServicesVerb {
     /// List services
@@ -86,7 +86,7 @@ pub(crate) struct ServicesScale {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: DeployWaitArgs,
+    pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -108,7 +108,7 @@ pub(crate) struct ServicesRollback {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: DeployWaitArgs,
+    pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -124,7 +124,7 @@ pub(crate) struct ServicesRm {
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
-    pub(crate) attending: DeployWaitArgs,
+    pub(crate) wait_args: DeployWaitArgs,
     #[command(flatten)]
     pub(crate) output: Output,
     #[command(flatten)]
@@ -168,7 +168,7 @@ pub struct SecretsArgs {
     pub(crate) verb: SecretsVerb,
 }
 
-/// What to do with secrets. Nothing shows their contents again.
+/// Subcommands of `muster secrets`. Secret values are write-only.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SecretsVerb {
     /// List a project's secrets
@@ -226,7 +226,7 @@ pub struct RegistriesArgs {
     pub(crate) verb: RegistriesVerb,
 }
 
-/// What to do with credentials for registries. Nothing shows their passwords again.
+/// Subcommands of `muster registries`. Passwords are write-only.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegistriesVerb {
     /// List registries with stored credentials

@@ -1,4 +1,4 @@
-//! The flags of `muster sources`.
+//! Arguments of `muster sources`.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ pub struct SourcesArgs {
     pub(crate) verb: SourcesVerb,
 }
 
-/// What to do with Git sources.
+/// Subcommands of `muster sources`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SourcesVerb {
     /// List Git sources and their latest commits
@@ -33,7 +33,7 @@ pub(crate) enum SourcesVerb {
         #[command(flatten)]
         source: NamedSource,
         #[command(flatten)]
-        attending: DeployWaitArgs,
+        wait_args: DeployWaitArgs,
     },
     /// Approve a commit that deletes something or needs new host access
     Approve {
@@ -45,7 +45,7 @@ pub(crate) enum SourcesVerb {
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
-        attending: DeployWaitArgs,
+        wait_args: DeployWaitArgs,
     },
     /// Stop following a repository; what it deployed keeps running
     Rm {
@@ -58,7 +58,7 @@ pub(crate) enum SourcesVerb {
     },
 }
 
-/// A command about one source.
+/// Arguments shared by the commands that take one source.
 #[derive(Debug, Args)]
 pub(crate) struct NamedSource {
     /// Source name

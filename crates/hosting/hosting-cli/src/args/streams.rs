@@ -1,4 +1,4 @@
-//! The command line of `muster exec` and `muster port-forward`.
+//! Arguments of `muster exec` and `muster port-forward`.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use cli_base::args::Connection;
 
 use crate::complete::{Noun, names};
 
-/// The replica to enter.
+/// Arguments that select the target replica.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
     /// Service name

@@ -1,4 +1,4 @@
-//! The command line of `muster telemetry`.
+//! Arguments of `muster telemetry`.
 
 use clap::{Args, Subcommand};
 use cli_base::args::{Connection, Output};

@@ -1,4 +1,4 @@
-//! The command line of `muster volumes`.
+//! Arguments of `muster volumes`.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ pub struct VolumesArgs {
     pub(crate) verb: VolumesVerb,
 }
 
-/// What to do with volumes.
+/// Subcommands of `muster volumes`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumesVerb {
     /// List volumes with their schedule and last backup
@@ -32,7 +32,7 @@ pub(crate) enum VolumesVerb {
         /// PROJECT/VOLUME, by the volume's name or ID
         volume: String,
         #[command(flatten)]
-        how: BackupModeArgs,
+        mode_args: BackupModeArgs,
         #[command(flatten)]
         wait: Wait,
         #[command(flatten)]
@@ -82,7 +82,7 @@ pub(crate) enum VolumesVerb {
     },
 }
 
-/// How and where to back up.
+/// Backup mode and target flags.
 #[derive(Debug, Args)]
 pub(crate) struct BackupModeArgs {
     /// Where to store the backup [default: the schedule's target, or server]
@@ -102,7 +102,7 @@ pub(crate) struct BackupModeArgs {
     pub(crate) service: Option<String>,
 }
 
-/// How long to wait.
+/// Flags that control waiting for a backup or restore.
 #[derive(Debug, Args)]
 pub(crate) struct Wait {
     /// Return once it has started
@@ -164,12 +164,12 @@ pub(crate) struct VolumesSchedule {
     #[arg(long, value_name = "N")]
     pub(crate) keep_monthly: Option<u32>,
     #[command(flatten)]
-    pub(crate) how: BackupModeArgs,
+    pub(crate) mode_args: BackupModeArgs,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
 
-/// What to do with backup targets.
+/// Subcommands of `muster volumes targets`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TargetsVerb {
     /// List backup targets

@@ -37,11 +37,11 @@ pub fn diff(args: DiffArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn deploy_files(args: DeployArgs, adopt: Option<Adopt>, global: &Global) -> Result<(), Failure> {
-    timeout(&args.attending)?;
+    timeout(&args.wait_args)?;
     let client = client(&args.connection, global)?;
     let (project, mut deploy, blobs) = request(&client, &args.compose, adopt).await?;
     deploy.message = args.message.unwrap_or_default();
-    plan_and_deploy(&client, &project, (deploy, blobs), args.consent, &args.attending, args.output.format)
+    plan_and_deploy(&client, &project, (deploy, blobs), args.consent, &args.wait_args, args.output.format)
         .await
 }
 

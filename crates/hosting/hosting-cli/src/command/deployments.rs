@@ -23,7 +23,7 @@ use crate::client;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Lists, shows and stops deployments.
+/// Lists, shows, aborts and approves deployments.
 pub fn deployments(args: DeploymentsArgs, global: &Global) -> Result<(), Failure> {
     let runtime = runtime()?;
     match args.verb {

@@ -26,7 +26,7 @@ pub(super) async fn check(client: &Client, project: &str, format: Format) -> Res
 pub(super) async fn update(client: &Client, args: &ImagesUpdate) -> Result<(), Failure> {
     let (project, service) =
         args.target.split_once('/').map_or((args.target.as_str(), None), |(a, b)| (a, Some(b)));
-    let (limit, mut items) = (limit(&args.attending)?, client.check_images(project).await?.items);
+    let (limit, mut items) = (limit(&args.wait_args)?, client.check_images(project).await?.items);
     items.retain(|it| service.is_none_or(|name| name == it.service));
     if items.is_empty() {
         return Err(Failure::new(

@@ -1,4 +1,4 @@
-//! `muster projects`: list, show and remove projects.
+//! `muster projects`: list, show and remove projects. Export, variables and redeploy are in `source`.
 
 mod source;
 
@@ -95,7 +95,7 @@ fn details(project: &Project) -> String {
 
 async fn rm(args: &ProjectsRm, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    let limit = limit(&args.attending)?;
+    let limit = limit(&args.wait_args)?;
     let project = client.project(&args.project).await?;
     if !confirm_changes(args.consent, &plan(&project, args.volumes))? {
         return Ok(());

@@ -15,7 +15,7 @@ use crate::args::services::{ServicesRm, ServicesRollback, ServicesScale};
 use crate::client;
 
 pub(super) async fn scale(args: &ServicesScale, global: &Global) -> Result<(), Failure> {
-    let limit = limit(&args.attending)?;
+    let limit = limit(&args.wait_args)?;
     let targets = args.counts.iter().map(|text| parse_count(text)).collect::<Result<Vec<_>, _>>()?;
     if limit.is_none() && targets.len() > 1 {
         return Err(Failure::usage(
@@ -68,7 +68,7 @@ fn shared_volume_warning(service: &Service, count: u32) -> Option<String> {
 }
 
 pub(super) async fn rollback(args: ServicesRollback, global: &Global) -> Result<(), Failure> {
-    let limit = limit(&args.attending)?;
+    let limit = limit(&args.wait_args)?;
     let (project, name) = split_project_name(&args.service, "service")?;
     let client = client(&args.connection, global)?;
     let releases = client.releases(project, name).await?.items;
@@ -171,7 +171,7 @@ async fn run_action(
     begin: impl AsyncFnOnce(&Client, &str, &str) -> Result<Option<Deployment>, ClientError>,
     unchanged_message: &str,
 ) -> Result<(), Failure> {
-    let limit = limit(&args.attending)?;
+    let limit = limit(&args.wait_args)?;
     let (project, name) = split_project_name(&args.service, "service")?;
     let client = client(&args.connection, global)?;
     let service = client.service(project, name).await?;

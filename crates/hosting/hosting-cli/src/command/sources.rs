@@ -41,17 +41,17 @@ async fn run(verb: SourcesVerb, global: &Global) -> Result<(), Failure> {
             show(output.format, &client(&connection, global)?.source(&name).await?)
         }
         SourcesVerb::Set(args) => set(*args, global).await,
-        SourcesVerb::Sync { source: NamedSource { name, output, connection }, attending } => {
-            let (limit, client) = (limit(&attending)?, client(&connection, global)?);
+        SourcesVerb::Sync { source: NamedSource { name, output, connection }, wait_args } => {
+            let (limit, client) = (limit(&wait_args)?, client(&connection, global)?);
             follow(&client, client.sync_source(&name).await?, output.format, limit).await
         }
         SourcesVerb::Approve {
             source: NamedSource { name, output, connection },
             commit,
             consent,
-            attending,
+            wait_args,
         } => {
-            let (limit, client) = (limit(&attending)?, client(&connection, global)?);
+            let (limit, client) = (limit(&wait_args)?, client(&connection, global)?);
             let (source, mut approval) = (client.source(&name).await?, ApproveCommit::default());
             approval.commit = source.commit.clone().unwrap_or_default();
             if source.state != "waiting"

@@ -25,11 +25,11 @@ pub fn volumes(args: VolumesArgs, global: &Global) -> Result<(), Failure> {
             VolumesVerb::List { project, output, connection } => {
                 list(&client(&connection, global)?, project.as_deref(), output.format).await
             }
-            VolumesVerb::Backup { volume, how: method, wait, output, connection } => {
+            VolumesVerb::Backup { volume, mode_args, wait, output, connection } => {
                 transfers::backup(
                     &client(&connection, global)?,
                     &volume,
-                    options(method),
+                    options(mode_args),
                     &wait,
                     output.format,
                 )
@@ -69,8 +69,8 @@ fn split(text: &str) -> Result<(&str, &str), Failure> {
     })
 }
 
-fn options(method: BackupModeArgs) -> BackupOptions {
-    let BackupModeArgs { target, mode, dump_command, restore_command, service } = method;
+fn options(mode_args: BackupModeArgs) -> BackupOptions {
+    let BackupModeArgs { target, mode, dump_command, restore_command, service } = mode_args;
     let mode = [BackupMode::Stop, BackupMode::Live, BackupMode::Dump]
         .into_iter()
         .find(|it| mode.as_deref() == Some(it.as_str()));
@@ -161,7 +161,7 @@ async fn schedule(client: &Client, args: VolumesSchedule) -> Result<(), Failure>
             weekly,
             monthly,
         }),
-        options: options(args.how),
+        options: options(args.mode_args),
     };
     let schedule = client.set_backup_schedule(&set).await?;
     output::line(&format!(

@@ -38,10 +38,9 @@ states! {
     /// A replica's lifecycle phase. Phases only advance.
     ///
     /// ```text
-    /// Starting ── ready ──▶ Serving ── replaced, or too many ──▶ Draining ── nobody comes any more ──▶ Removing ──▶ gone
-    ///   ▲ └────────────────── failed, or not wanted any more ───────────────────────────────────────────▲
-    ///   │ the one before is gone                                                                        │
-    /// Preparing ────────────── failed, or not wanted any more ──────────────────────────────────────────┘
+    /// Preparing ── predecessor removed ──▶ Starting ── ready ──▶ Serving
+    /// Serving ── replaced or surplus ──▶ Draining ── drained ──▶ Removing ──▶ deleted
+    /// Preparing, Starting ── failed or no longer desired ──▶ Removing
     /// ```
     pub enum Phase {
         /// Its image and container are prepared alongside the replica that it replaces. It starts once that one is

@@ -24,7 +24,6 @@ use utoipa_axum::routes;
 
 use super::{Changes, views};
 use crate::context::Context;
-use crate::domains as routes;
 
 /// Maximum number of paths with rules: per name, and in total.
 const MAX_RULES: (usize, usize) = (32, 4096);
@@ -94,7 +93,7 @@ async fn add(
         after["rules"] = audit_details(&rules, &stored(rows, new));
         Ok((writes, entry.map(|it| it.with(None, Some(after)))))
     };
-    routes::add_domain(&context, &caller, &domain, add_rules).await
+    super::add_domain(&context, &caller, &domain, add_rules).await
 }
 
 /// Changes the access rules of a name and path, which need not be a domain yet. For operators.
@@ -163,7 +162,7 @@ async fn remove(
 }
 
 fn parse_target(name: &str, query: Parameters) -> Result<domain::Domain, ApiError> {
-    routes::parse(name, query.only(&["path"])?.get("path"))
+    super::parse(name, query.only(&["path"])?.get("path"))
         .map_err(|reason| ApiError::unprocessable(None, reason))
 }
 

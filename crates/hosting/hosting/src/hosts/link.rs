@@ -198,12 +198,12 @@ impl Connection {
                 return std::future::pending().await;
             };
             tokio::select! {
-                errand = commands.recv() => errand.map_or(Event::Closed, Event::Command),
+                command = commands.recv() => command.map_or(Event::Closed, Event::Command),
                 () = changed.notified() => Event::Changed,
             }
         };
         tokio::select! {
-            answer = self.socket.next(), if pause.is_none() => match answer {
+            received = self.socket.next(), if pause.is_none() => match received {
                 SocketEvent::Text(text) => Event::Text(text),
                 SocketEvent::Other => Event::Activity,
                 SocketEvent::Closed => Event::Closed,

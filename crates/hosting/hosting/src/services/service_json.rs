@@ -8,7 +8,7 @@ use hosting_api::services::{Deployment, Replica as ReplicaJson, Service as Servi
 use hosting_core::live::LiveHosts;
 use hosting_model::hosting::{Phase, ProjectSnapshot, Replica, Service};
 use hosting_model::states::{ReplicaStatus, ServiceState};
-use scheduler::{Presence, describe as words};
+use scheduler::{Presence, describe};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 
@@ -104,7 +104,7 @@ pub(crate) fn service(
         wanted: wanted.count,
         ready,
         waits_for: if ready < wanted.count { waiting_reason() } else { None },
-        ports: displayed.map(|it| it.spec.ports.iter().map(words::port).collect()).unwrap_or_default(),
+        ports: displayed.map(|it| it.spec.ports.iter().map(describe::port).collect()).unwrap_or_default(),
         volumes: displayed.iter().flat_map(|it| it.spec.shared_data_volumes()).map(str::to_owned).collect(),
         replicas,
     }

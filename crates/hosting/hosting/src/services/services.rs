@@ -8,7 +8,7 @@ use hosting_api::services::{
 };
 use hosting_model::hosting::{ProjectSnapshot, Release};
 use model::Role;
-use scheduler::describe as words;
+use scheduler::describe;
 use server_base::clock::rfc3339;
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
@@ -87,7 +87,7 @@ pub(super) async fn releases(
         message: release.message.clone(),
         created_at: rfc3339(release.created_at),
         changes: before(release)
-            .map(|before| words::changes(&before.spec, &release.spec))
+            .map(|before| describe::changes(&before.spec, &release.spec))
             .unwrap_or_default(),
     });
     Ok(Json(ReleaseList { items: items.collect() }))

@@ -141,8 +141,8 @@ impl ServiceContext<'_> {
                 }
                 _ => step.phase(replica, Phase::Serving),
             },
-            Verdict::Pending { recheck_at: look_at } => {
-                step.requeue_by(look_at);
+            Verdict::Pending { recheck_at } => {
+                step.requeue_by(recheck_at);
                 step.wait(self.service, self.describe_wait(replica, "ready"));
             }
             Verdict::Failed(reason) => {
@@ -191,8 +191,8 @@ impl ServiceContext<'_> {
                     serving.into_iter().for_each(|it| self.dismiss(step, it));
                 }
             }
-            Verdict::Pending { recheck_at: look_at } => {
-                step.requeue_by(look_at);
+            Verdict::Pending { recheck_at } => {
+                step.requeue_by(recheck_at);
                 step.wait(self.service, self.describe_wait(replica, "made"));
             }
             Verdict::Failed(reason) => {

@@ -5,7 +5,7 @@ use host_proto::id::ServiceId;
 use hosting_model::hosting::{DeploymentState, Phase, ProjectSnapshot, Replica};
 use model::UnixMillis;
 
-use crate::readiness::{PROBATION_MS, Verdict, judge_with_uptime};
+use crate::readiness::{PROBATION_MS, Verdict, evaluate_with_uptime};
 
 /// `Ready` unless the running deployment updates this service and no new replica has passed yet.
 pub(super) fn verdict(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Verdict {
@@ -22,11 +22,13 @@ pub(super) fn verdict(world: &ProjectSnapshot, service: &ServiceId, now: UnixMil
             .replicas_of(service)
             .filter(is_new)
             .filter(|it| it.has_container() && !it.has_health_check());
-        started.map(|it| judge_with_uptime(it, to, PROBATION_MS, now)).min_by_key(|verdict| match verdict {
-            Verdict::Ready => (0, now),
-            Verdict::Pending { recheck_at: look_at } => (1, *look_at),
-            Verdict::Failed(_) => (2, now),
-        })
+        started.map(|it| evaluate_with_uptime(it, to, PROBATION_MS, now)).min_by_key(
+            |verdict| match verdict {
+                Verdict::Ready => (0, now),
+                Verdict::Pending { recheck_at } => (1, *recheck_at),
+                Verdict::Failed(_) => (2, now),
+            },
+        )
     };
     pending().unwrap_or(Verdict::Ready)
 }
@@ -34,7 +36,7 @@ pub(super) fn verdict(world: &ProjectSnapshot, service: &ServiceId, now: UnixMil
 /// The end of the probation, if it is under way.
 pub(super) fn until(world: &ProjectSnapshot, service: &ServiceId, now: UnixMillis) -> Option<UnixMillis> {
     match verdict(world, service, now) {
-        Verdict::Pending { recheck_at: look_at } => Some(look_at),
+        Verdict::Pending { recheck_at } => Some(recheck_at),
         Verdict::Ready | Verdict::Failed(_) => None,
     }
 }

@@ -13,7 +13,7 @@ use crate::desired::engine_volume_name;
 use crate::leftover::Leftover;
 use crate::place::matches_placement;
 use crate::world::HostView;
-use crate::{anonymous, leftover as left};
+use crate::{anonymous, leftover};
 
 /// A service that a deployment changes.
 #[derive(Debug, Clone)]
@@ -164,11 +164,11 @@ impl<'a> Review<'a> {
                 it.spec.claims.is_empty()
                     || it.spec.claims.iter().any(|(_, other)| bind::overlaps(other, path))
             });
-            let restored = matches!(left::find_leftover(world, volume, self.hosts), Leftover::Found(..));
+            let restored = matches!(leftover::find_leftover(world, volume, self.hosts), Leftover::Found(..));
             return (!uploaded && !used && !restored).then(String::new);
         }
-        if !left::new_volumes(world, release).any(|it| it == volume)
-            || !matches!(left::find_leftover(world, volume, self.hosts), Leftover::Absent)
+        if !leftover::new_volumes(world, release).any(|it| it == volume)
+            || !matches!(leftover::find_leftover(world, volume, self.hosts), Leftover::Absent)
         {
             return None;
         }

@@ -70,7 +70,7 @@ fn network_stays_open_until_last_open_replica_is_gone() {
 
 #[test]
 fn rollback_keeps_shared_network_and_restores_isolation() {
-    for (fate, order) in [
+    for (behavior, order) in [
         (Behavior::Exits, Order::StopFirst),
         (Behavior::NoImage, Order::StopFirst),
         (Behavior::Exits, Order::StartFirst),
@@ -80,7 +80,7 @@ fn rollback_keeps_shared_network_and_restores_isolation() {
         sim.deploy(&[("web", spec("web:1").internal()), ("db", db("db:1").internal())]);
         sim.finish();
         let (web, network) = (sim.ids("web"), sim.desired().networks[0].id.clone());
-        sim.set_behavior("db:2", fate);
+        sim.set_behavior("db:2", behavior);
         sim.deploy(&[("web", spec("web:1")), ("db", db("db:2"))]);
         sim.finish();
         assert_eq!((sim.state(), sim.ids("web")), (DeploymentState::RolledBack, web));

@@ -10,7 +10,7 @@ use hosting_model::service::Order::{StartFirst, StopFirst};
 use hosting_model::service::VolumeSpec;
 use model::UnixMillis;
 use scheduler::storage::{rollback_conflict, wanted_order};
-use scheduler::{Change, HostWorld, anonymous, desired_state, leftover as left, step};
+use scheduler::{Change, HostWorld, anonymous, desired_state, leftover, step};
 
 use super::{NONE, neighbour, running, volume};
 use crate::Fleet;
@@ -163,12 +163,15 @@ fn a_service_follows_the_host_path_that_another_service_writes() {
 fn volume_created_for_another_host_is_reported_but_not_adopted() {
     let mut fleet = running(&[]);
     let mut volumes = crate::with_leftovers(fleet.hosts[0].clone(), &[7]).left_volumes.unwrap();
-    assert_eq!(left::from_other_host("shop", "data", &volumes), None);
+    assert_eq!(leftover::from_other_host("shop", "data", &volumes), None);
     volumes[0].host_id = Some(fleet.hosts[1].host.id.clone());
-    assert_eq!(left::from_other_host("shop", "data", &volumes), volumes.first());
-    assert_eq!(left::from_other_host("shop", "logs", &volumes), None);
+    assert_eq!(leftover::from_other_host("shop", "data", &volumes), volumes.first());
+    assert_eq!(leftover::from_other_host("shop", "logs", &volumes), None);
     fleet.hosts[0].left_volumes = Some(volumes);
-    assert!(matches!(left::find_leftover(&fleet.world, "data", &fleet.hosts), left::Leftover::Absent));
+    assert!(matches!(
+        leftover::find_leftover(&fleet.world, "data", &fleet.hosts),
+        leftover::Leftover::Absent
+    ));
 }
 
 #[test]
@@ -184,7 +187,7 @@ fn a_replica_inherits_the_anonymous_volumes_on_its_host_and_writes_them_alone() 
 
 #[test]
 fn a_reported_anonymous_volume_is_recorded_once() {
-    for (host, doomed, reported, expected) in [
+    for (host, pending_deletion, reported, expected) in [
         (0, false, ("/cache", "abc"), None),
         (0, true, ("/cache", "abc"), None),
         (0, false, ("/cache", "def"), None),
@@ -193,7 +196,7 @@ fn a_reported_anonymous_volume_is_recorded_once() {
         (1, false, ("/cache", "abc"), Some("db-1:/cache")),
     ] {
         let mut fleet = running(&["db"]).with_anonymous(host);
-        fleet.world.volumes[0].pending_deletion = doomed;
+        fleet.world.volumes[0].pending_deletion = pending_deletion;
         report(&mut fleet, &[reported]);
         let changes = step(&fleet.world, &fleet.hosts, UnixMillis(1_000)).changes;
         let recorded = changes.iter().find_map(|it| match it {
@@ -202,7 +205,11 @@ fn a_reported_anonymous_volume_is_recorded_once() {
             }
             _ => None,
         });
-        assert_eq!(recorded, expected.map(|name| (name, reported.1)), "{host} {doomed} {reported:?}");
+        assert_eq!(
+            recorded,
+            expected.map(|name| (name, reported.1)),
+            "{host} {pending_deletion} {reported:?}"
+        );
     }
 }
 

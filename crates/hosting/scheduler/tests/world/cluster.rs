@@ -102,12 +102,12 @@ impl Cluster {
         self.machines[host].settled = None;
     }
 
-    /// The next passes that have work to do fail.
+    /// Fails the next `passes` reconcile passes that have work to do.
     pub(crate) fn fail_engine(&mut self, host: usize, passes: u8) {
         self.machines[host].failing_passes = passes;
     }
 
-    /// Only what is in the database survives.
+    /// Restarts the server; only stored state survives.
     pub(crate) fn restart_server(&mut self) {
         self.server_started = self.now();
         self.monitor = Monitor::new(Timers::default(), self.now());

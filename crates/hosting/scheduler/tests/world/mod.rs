@@ -169,8 +169,8 @@ impl Sim {
     }
 
     /// Sets whether the host acknowledges its desired state.
-    pub(crate) fn acknowledges(&mut self, answers: bool) {
-        self.acknowledges = answers;
+    pub(crate) fn acknowledges(&mut self, enabled: bool) {
+        self.acknowledges = enabled;
     }
 
     /// The routes that the host reported as applied.
@@ -205,8 +205,8 @@ impl Sim {
             .collect();
     }
 
-    pub(crate) fn set_behavior(&mut self, image: &str, fate: Behavior) {
-        self.behaviors.insert(image.to_owned(), fate);
+    pub(crate) fn set_behavior(&mut self, image: &str, behavior: Behavior) {
+        self.behaviors.insert(image.to_owned(), behavior);
     }
 
     /// Sets a callback that runs after every step of the next deployment.

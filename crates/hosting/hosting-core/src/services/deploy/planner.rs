@@ -12,7 +12,7 @@ pub(crate) use hosting_model::states::ServiceChange as Change;
 use hosting_store::ProjectWrite;
 use scheduler::blocks::split_network;
 use scheduler::leftover::Leftover;
-use scheduler::{HostView, describe as words, leftover as left};
+use scheduler::{HostView, describe, leftover};
 use server_base::clock;
 use store::StoreError;
 
@@ -332,8 +332,8 @@ fn new_volume_warnings(
     chosen: &[&HostView],
 ) -> Vec<String> {
     let service = &planned.service.name;
-    let new = left::new_volumes(world, release);
-    let messages = new.filter_map(|volume| match left::find_leftover(world, volume, hosts) {
+    let new = leftover::new_volumes(world, release);
+    let messages = new.filter_map(|volume| match leftover::find_leftover(world, volume, hosts) {
         Leftover::Found(view, it) => Some(format!(
             "{service}: volume {volume} adopts the existing volume {} on {} with its data; it was unknown \
              to this server",
@@ -341,7 +341,8 @@ fn new_volume_warnings(
         )),
         Leftover::Blocked(_) => None,
         Leftover::Absent => chosen.iter().find_map(|view| {
-            let other = left::from_other_host(&world.project.name, volume, view.left_volumes.as_deref()?)?;
+            let other =
+                leftover::from_other_host(&world.project.name, volume, view.left_volumes.as_deref()?)?;
             Some(format!(
                 "{service}: volume {volume} starts empty; {} also has {}, which was created for a \
                  different host and is left unchanged",
@@ -516,7 +517,7 @@ fn is_recreated_hash(hash: &str, base_hash: &str) -> bool {
 
 /// Compares two releases and describes their differences.
 pub(super) fn compare_releases(current: &Release, next: &Release, force: bool) -> (Change, Vec<String>) {
-    let mut changes = words::changes(&current.spec, &next.spec);
+    let mut changes = describe::changes(&current.spec, &next.spec);
     for (key, id) in &next.files {
         if current.files.get(key).is_some_and(|previous| previous != id) {
             changes.push(format!("content of {} {} changed", key.0.as_str(), key.1));
