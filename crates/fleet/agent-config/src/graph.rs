@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-pub use fleet_model::states::ChangeKind as Mark;
+pub use fleet_model::states::ChangeKind;
 use model::document::tree::{Entry, Node, index};
 use model::document::yaml::Budget;
 use opamp_proto::wire::AgentConfigMap;
@@ -24,7 +24,7 @@ pub struct Component {
     pub id: String,
     pub area: Area,
     /// How the revision changes it.
-    pub mark: Option<Mark>,
+    pub mark: Option<ChangeKind>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct Pipeline {
     /// The Kubernetes resource that contains it, as `NAMESPACE/NAME`.
     pub resource: Option<String>,
     /// How the revision changes it.
-    pub mark: Option<Mark>,
+    pub mark: Option<ChangeKind>,
     /// Its receivers, processors and exporters.
     pub lists: [Vec<Component>; 3],
 }
@@ -122,18 +122,19 @@ fn graph(new: &Side<'_>, old: &Side<'_>) -> Vec<Pipeline> {
             reordered |= list == Area::Processor && current != before;
             let present = current.iter().map(|id| {
                 let area = new.area(list, id);
-                let is_changed = changed.contains(&(area, *id)).then_some(Mark::Changed);
-                component(id, area, if before.contains(id) { is_changed } else { Some(Mark::Added) })
+                let is_changed = changed.contains(&(area, *id)).then_some(ChangeKind::Changed);
+                component(id, area, if before.contains(id) { is_changed } else { Some(ChangeKind::Added) })
             });
             let dropped = before.iter().filter(|id| !current.contains(id));
             present
-                .chain(dropped.map(|id| component(id, old.area(list, id), Some(Mark::Removed))))
+                .chain(dropped.map(|id| component(id, old.area(list, id), Some(ChangeKind::Removed))))
                 .collect::<Vec<_>>()
         });
         let mark = match sides {
-            [None, _] => Some(Mark::Removed),
-            [_, None] => Some(Mark::Added),
-            _ => (reordered || lists.iter().flatten().any(|one| one.mark.is_some())).then_some(Mark::Changed),
+            [None, _] => Some(ChangeKind::Removed),
+            [_, None] => Some(ChangeKind::Added),
+            _ => (reordered || lists.iter().flatten().any(|one| one.mark.is_some()))
+                .then_some(ChangeKind::Changed),
         };
         Pipeline { name: entry.key.trim().chars().take(MAX_NAME).collect(), resource: None, mark, lists }
     };
@@ -145,7 +146,7 @@ fn ids(pipeline: Option<&Entry>, list: Area) -> Vec<&str> {
     collector::ids(list).map(|(id, _)| id).take(MAX_ITEMS).collect()
 }
 
-fn component(id: &str, area: Area, mark: Option<Mark>) -> Component {
+fn component(id: &str, area: Area, mark: Option<ChangeKind>) -> Component {
     Component { id: id.chars().take(MAX_NAME).collect(), area, mark }
 }
 
@@ -167,7 +168,8 @@ service:
 
     fn render(after: &str, before: Option<&str>) -> Vec<String> {
         let files = |text| ConfigFiles::try_new([ConfigFile::new("a.yaml", None, text)]).unwrap();
-        let mark = |mark: Option<Mark>| mark.map_or_else(String::new, |mark| format!("({})", mark.as_str()));
+        let mark =
+            |mark: Option<ChangeKind>| mark.map_or_else(String::new, |mark| format!("({})", mark.as_str()));
         let line = |pipeline: &Pipeline| {
             let node = |one: &Component| format!(" {}:{}{}", one.area, one.id, mark(one.mark));
             let nodes: String = pipeline.lists.iter().flatten().map(node).collect();

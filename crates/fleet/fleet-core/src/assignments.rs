@@ -81,7 +81,7 @@ impl Configs {
             .await?;
         let mut next = Plan::clone(&plan);
         next.put(created.clone());
-        self.commit_plan(server, next, created.id, Reach::AllAgents).await?;
+        self.commit_plan(server, next, created.id, Affected::AllAgents).await?;
         Ok(created)
     }
 
@@ -313,7 +313,7 @@ impl Configs {
         self.store.delete_assignment(id, audit.with(Some(audit_json(&plan, from)), None)).await?;
         let mut next = Plan::clone(&plan);
         next.remove(id);
-        self.commit_plan(server, next, id, Reach::AllAgents).await?;
+        self.commit_plan(server, next, id, Affected::AllAgents).await?;
         Ok(())
     }
 
@@ -416,11 +416,11 @@ impl Configs {
         }
         next.apply(&change, changed.clone());
         let before = plan.assignment(changed.id).map(|one| (&one.selector, one.priority));
-        let reach = match before == Some((&changed.selector, changed.priority)) {
-            true => Reach::AssignedAgents,
-            false => Reach::AllAgents,
+        let affected = match before == Some((&changed.selector, changed.priority)) {
+            true => Affected::AssignedAgents,
+            false => Affected::AllAgents,
         };
-        self.commit_plan(server, next, changed.id, reach).await?;
+        self.commit_plan(server, next, changed.id, affected).await?;
         Ok(changed)
     }
 
@@ -454,22 +454,22 @@ impl Configs {
         server: &Server<Endpoint>,
         mut next: Plan,
         id: AssignmentId,
-        reach: Reach,
+        affected: Affected,
     ) -> Result<(), StoreError> {
         next.load_revisions(&self.store).await?;
-        let reach = if next.withdrawn == self.plan().withdrawn { reach } else { Reach::AllAgents };
+        let affected = if next.withdrawn == self.plan().withdrawn { affected } else { Affected::AllAgents };
         self.set_plan(next);
         self.hub.assignments_changed([id]);
-        match reach {
-            Reach::AllAgents => Self::decide_all(server).await,
-            Reach::AssignedAgents => Self::refresh_all(server, id).await,
+        match affected {
+            Affected::AllAgents => Self::decide_all(server).await,
+            Affected::AssignedAgents => Self::refresh_all(server, id).await,
         }
         Ok(())
     }
 
     fn decide_some(&self, server: &Server<Endpoint>, uids: &[InstanceUid]) {
         for agent in uids.iter().filter_map(|uid| server.agents().get(*uid)) {
-            self.reconsider(&agent);
+            self.reevaluate(&agent);
         }
         self.wake.notify_one();
     }
@@ -508,7 +508,7 @@ pub(super) fn audit_json(plan: &Plan, assignment: &Assignment) -> Value {
 
 /// The agents affected by an assignment change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reach {
+enum Affected {
     /// All agents, because the set of matching agents changed.
     AllAgents,
     /// Only the agents that the assignment already controls.

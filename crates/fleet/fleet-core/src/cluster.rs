@@ -1,5 +1,5 @@
-//! The receiving side of `crate::peers`: `invalidation` applies other servers' notices, `calls` handles their requests,
-//! and `routes` lists the servers for the API.
+//! The receiving side of `crate::peers`: `invalidation` applies other servers' notices, and `calls` handles their
+//! requests.
 
 pub(crate) mod calls;
 pub(crate) mod invalidation;

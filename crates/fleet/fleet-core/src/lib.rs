@@ -1,4 +1,4 @@
-//! The logic of fleet management; `fleet` adds the routes. `plan` holds what operators want, `configs` delivers it,
+//! The logic of fleet management; `fleet` adds the routes. `plan` holds the desired state, `configs` delivers it,
 //! `assignments` changes it, `preview` shows a change's effect, and `rollouts` releases it in stages. `opamp` is the
 //! protocol handler, and `runtime` assembles the features.
 

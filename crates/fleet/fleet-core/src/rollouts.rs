@@ -59,8 +59,8 @@ const WRITE_CHUNK: usize = 4000;
 type PendingPlaces = HashMap<(InstanceUid, Slot), (ConfigPlacement, Instant)>;
 
 /// Whether an agent counts as having applied a revision only because it reports no status.
-fn is_assumed(standing: ApplyStatus, place: &ConfigPlacement) -> bool {
-    standing == ApplyStatus::Applied && place.state == ConfigState::Offered
+fn is_assumed(apply_status: ApplyStatus, place: &ConfigPlacement) -> bool {
+    apply_status == ApplyStatus::Applied && place.state == ConfigState::Offered
 }
 
 /// Returns the stored record of an assignment's current rollout, creating it if needed.
@@ -229,10 +229,10 @@ impl Rollouts {
                 self.faults.insert((uid, slot), fault.reason.clone());
             } else if update.place.assignment != Some(*id) {
                 rollout.forget(uid);
-            } else if let Some(standing) = update.standing.filter(|_| is_target(&update.place)) {
+            } else if let Some(apply_status) = update.standing.filter(|_| is_target(&update.place)) {
                 // Progress with another revision is irrelevant to this one.
-                rollout.update_status(uid, standing, update.healthy);
-                rollout.set_assumed(uid, is_assumed(standing, &update.place));
+                rollout.update_status(uid, apply_status, update.healthy);
+                rollout.set_assumed(uid, is_assumed(apply_status, &update.place));
             }
         }
     }

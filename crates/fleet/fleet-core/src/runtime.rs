@@ -62,7 +62,7 @@ pub struct Settings {
     pub write_behind: Duration,
     /// How long a disconnected agent is kept.
     pub agent_expiry: Option<Duration>,
-    /// How long a rollout waits for an agent's answer.
+    /// How long a rollout waits for an agent's response.
     pub rollout_patience: Option<Duration>,
     /// Where package files are stored.
     pub blobs: FileBlobs,

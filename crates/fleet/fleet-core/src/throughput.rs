@@ -28,7 +28,7 @@ pub(crate) async fn sample(server: Server<Endpoint>) {
             _ = ticks.tick() => {}
             () = telemetry.first_report.notified(), if is_new => {}
         }
-        // A partial sum would look like a drop in traffic, so a server that does not answer leaves a gap.
+        // A partial sum would look like a drop in traffic, so a server that does not respond leaves a gap.
         let Ok(mut all) = peers.call_all(route::THROUGHPUT, &()).await else { continue };
         all.push(local(server.clone()).await);
         let sum = total(all.into_iter().flatten());

@@ -1,5 +1,6 @@
-//! Approvals and per-agent credentials. `model::trust` decides and the store holds every record. [`sessions`] connects
-//! them to the OpAMP handler, [`task`] issues and renews credentials, and [`changes`] applies operators' decisions.
+//! Approvals and per-agent credentials. `fleet_model::trust` decides and the store holds every record. [`sessions`]
+//! connects them to the OpAMP handler, [`task`] issues and renews credentials, and [`changes`] applies operators'
+//! decisions.
 
 pub mod changes;
 mod issuer;

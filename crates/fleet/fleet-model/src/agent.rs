@@ -1,5 +1,5 @@
 //! The control plane's model of an agent: the summary shown in lists, and everything that it reported. The database row
-//! is in `store`, and the JSON in `api`.
+//! is in `fleet-store`, and the JSON in `fleet-api`.
 
 use bytes::Bytes;
 use model::attribute::Attributes;

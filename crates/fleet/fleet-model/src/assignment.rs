@@ -1,9 +1,9 @@
 //! Assignments decide which configuration an agent should run. An assignment binds a configuration to the agents that
 //! match a selector, and a rollout moves it from one revision to another in batches. This module is pure.
 //!
-//! This file defines the core types. `desired` computes what one agent gets, `standing` its progress, and `rollout`
-//! which agents are released next, according to a `strategy` and the gate in `delivery`. `store` persists the state,
-//! and `fleet` acts on it.
+//! This file defines the core types. `desired` computes what one agent gets, `apply_status` its progress, and `rollout`
+//! which agents are released next, according to a `strategy` and the gate in `delivery`. `fleet-store` persists the
+//! state, and `fleet-core` acts on it.
 
 use std::fmt;
 use std::str::FromStr;

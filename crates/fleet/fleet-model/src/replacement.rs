@@ -1,4 +1,5 @@
-//! Detects whether a new agent is an old one that restarted with another `instance_uid`. `store` finds the candidates.
+//! Detects whether a new agent is an old one that restarted with another `instance_uid`. `fleet-store` finds the
+//! candidates.
 
 use model::time::UnixMillis;
 

@@ -1,7 +1,7 @@
 //! Store benchmark: CPU time per enrolment, health change and reconnect, list latency, and file size. It measures CPU
 //! time, because wall time is unreliable on a shared machine.
 //!
-//! Run with `cargo run --release -p store --example bench_store [AGENTS] [DIRECTORY]`.
+//! Run with `cargo run --release -p fleet-store --example bench_store [AGENTS] [DIRECTORY]`.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 

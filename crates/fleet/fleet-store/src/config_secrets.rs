@@ -1,4 +1,4 @@
-//! Versions of the secrets that configurations reference. The sealed values are rows of [`crate::secrets`].
+//! Versions of the secrets that configurations reference. The sealed values are rows of [`store::secrets`].
 
 use model::UnixMillis;
 use store::audit::AuditEntry;

@@ -112,7 +112,7 @@ pub(crate) fn are_linked(conn: &Connection, a: CredentialId, b: CredentialId) ->
     Ok(conn.prepare_cached(sql)?.exists((a.0, b.0))?)
 }
 
-/// Ends the rotation of a revoked token by erasing the sealed text.
+/// Ends the rotation of a revoked token by erasing the sealed successor.
 pub(crate) fn end(conn: &Connection, revoked: CredentialId) -> Result<(), StoreError> {
     conn.execute("UPDATE token_rotation SET ciphertext = NULL WHERE ?1 IN (old_id, new_id)", [revoked.0])?;
     Ok(())

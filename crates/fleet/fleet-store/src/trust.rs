@@ -1,4 +1,4 @@
-//! Agents' approvals and credentials. A record is loaded, changed by `model::trust` and saved in one transaction.
+//! Agents' approvals and credentials. A record is loaded, changed by `fleet_model::trust` and saved in one transaction.
 
 mod admit;
 mod authorities;

@@ -8,11 +8,11 @@ mod drafts;
 mod impact;
 mod overrides;
 mod pipelines;
-mod reach;
 mod rendered;
 mod rollouts;
 pub(crate) mod scope;
 pub(super) mod strategy;
+mod targeting;
 
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -34,7 +34,7 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(config_secrets::list))
         .routes(routes!(config_secrets::set, config_secrets::remove))
         .routes(routes!(assignments::list, assignments::create))
-        .routes(routes!(reach::preview))
+        .routes(routes!(targeting::preview))
         .routes(routes!(assignments::show, assignments::change, assignments::remove))
         .routes(routes!(assignments::set_revision))
         .routes(routes!(impact::of_clear))
@@ -46,8 +46,8 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(rollouts::timeline))
         .routes(routes!(pipelines::of_agent))
         .routes(routes!(pipelines::of_revision))
-        .routes(routes!(reach::agents))
-        .routes(routes!(reach::of_agent))
+        .routes(routes!(targeting::agents))
+        .routes(routes!(targeting::of_agent))
         .routes(routes!(rendered::of_agent))
         .routes(routes!(overrides::pin, overrides::unpin))
 }

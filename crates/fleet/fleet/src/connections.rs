@@ -1,5 +1,5 @@
 //! Connection profiles and the rotation of enrolment tokens. Assigning and offering settings is the rollout engine's
-//! job, in `configs`.
+//! job, in `fleet_core::configs`.
 
 mod rotation;
 pub(crate) mod routes;

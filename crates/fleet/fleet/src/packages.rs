@@ -1,4 +1,4 @@
-//! Packages: uploads, deletion and downloads. Assigning and offering them is the rollout engine's job, in `configs`.
+//! Packages: uploads and deletion. Assigning and offering them is the rollout engine's job, in `fleet_core::configs`.
 
 pub(crate) mod routes;
 

@@ -1,4 +1,4 @@
-//! What the agent should run: the inputs that can change, and the files that follow from them.
+//! The agent's desired state: the inputs that can change, and the files rendered from them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

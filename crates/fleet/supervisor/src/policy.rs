@@ -153,10 +153,11 @@ fn with_defaults(mut rest: &str) -> Result<String, String> {
         let (reference, after) = open.split_once('}').unwrap_or((open, ""));
         let variable = reference.strip_prefix("env:").unwrap_or(reference);
         let (name, default) = variable.split_once(":-").unwrap_or((variable, "$"));
-        let made_of =
+        let has_only =
             |text: &str, extra: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || extra.contains(c));
-        let plain_default = !variable.contains(":-") || (reference != variable && made_of(default, "_.:/@-"));
-        if !made_of(name, "_") || !plain_default {
+        let plain_default =
+            !variable.contains(":-") || (reference != variable && has_only(default, "_.:/@-"));
+        if !has_only(name, "_") || !plain_default {
             return Err("only ${env:NAME} and ${env:NAME:-word} may be used".to_owned());
         }
         text.push_str(default);

@@ -1,4 +1,4 @@
-//! Staged rollouts: the strategy, the requests that carry one, and a rollout's stage and timeline.
+//! Staged rollouts: the strategy, and a rollout's stage, gate coverage and timeline.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -25,7 +25,7 @@ impl Client {
         self.get(&with_query("/assignments", &parameters)).await
     }
 
-    /// `GET /assignments/{id}`, with agent health and the batch size in effect.
+    /// `GET /assignments/{id}`.
     pub async fn assignment_status(&self, id: &str) -> Result<Assignment, ClientError> {
         self.get(&path(id)).await
     }

@@ -1,4 +1,4 @@
-//! Client methods for restarts, custom messages and available components.
+//! Client methods for restarts, custom messages and validation on an agent.
 
 use api_base::ClientError;
 use api_base::client::path_part;

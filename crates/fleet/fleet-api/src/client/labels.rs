@@ -1,4 +1,4 @@
-//! Client methods for labels, ephemeral agents and saved views.
+//! Client methods for labels, forgetting agents and saved views.
 
 use api_base::ClientError;
 use api_base::client::path_part;

@@ -1,4 +1,4 @@
-//! Client methods for staged rollouts and Collector pipelines.
+//! Client methods for staged rollouts.
 
 use api_base::ClientError;
 use api_base::client::path_part;

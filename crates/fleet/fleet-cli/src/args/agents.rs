@@ -13,7 +13,7 @@ pub struct AgentsArgs {
     pub(crate) verb: AgentsVerb,
 }
 
-/// What to do with agents.
+/// Subcommands of `muster agents`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AgentsVerb {
     /// List agents
@@ -98,7 +98,7 @@ pub struct TokensArgs {
     pub(crate) verb: TokensVerb,
 }
 
-/// What to do with tokens.
+/// Subcommands of `muster tokens`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokensVerb {
     /// List enrolment tokens

@@ -16,7 +16,7 @@ pub struct AssignmentsArgs {
     pub(crate) verb: AssignmentsVerb,
 }
 
-/// What to do with assignments.
+/// Subcommands of `muster assignments`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AssignmentsVerb {
     /// List assignments, highest precedence first
@@ -94,7 +94,7 @@ pub(crate) struct AssignmentsAgents {
     pub(crate) connection: Connection,
 }
 
-/// Who is to get what.
+/// The resource to assign and the agents to target.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
     /// Configuration name, package/NAME or connection/NAME
@@ -107,7 +107,7 @@ pub(crate) struct Target {
     #[arg(long)]
     pub(crate) layer: bool,
     #[command(flatten)]
-    pub(crate) reach: SelectorArgs,
+    pub(crate) selector_args: SelectorArgs,
     /// Priority; the highest wins when several assignments match an agent
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     pub(crate) priority: Option<i32>,
@@ -122,7 +122,7 @@ pub(crate) struct Target {
 #[derive(Debug, Clone, Args)]
 pub struct RolloutOptions {
     #[command(flatten)]
-    pub(crate) reach: SelectorArgs,
+    pub(crate) selector_args: SelectorArgs,
     /// Priority; the highest wins when several assignments match an agent
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     pub(crate) priority: Option<i32>,
@@ -155,7 +155,7 @@ pub(crate) struct AssignmentsPreview {
     pub(crate) connection: Connection,
 }
 
-/// Whether to wait for the agents.
+/// Flags for waiting on a rollout.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RolloutWaitArgs {
     /// Wait for the rollout to finish; exit code 5 if it stops, 6 on timeout
@@ -199,7 +199,7 @@ pub(crate) struct AssignmentsRollback {
     pub(crate) revision: Option<u32>,
 }
 
-/// What the commands that start a rollout of an existing assignment share.
+/// Flags shared by the commands that start a rollout of an existing assignment.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RolloutArgs {
     /// Assignment ID, or the name of a configuration with exactly one assignment

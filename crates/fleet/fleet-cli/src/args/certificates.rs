@@ -15,7 +15,7 @@ pub struct CertificatesArgs {
     pub(crate) verb: CertificatesVerb,
 }
 
-/// Its subcommands.
+/// Subcommands of `muster certificates`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertificatesVerb {
     /// Show the trust policy, approval rules, client CAs and rotation progress
@@ -87,7 +87,7 @@ pub(crate) struct Common {
     pub(crate) connection: Connection,
 }
 
-/// A decision about agents.
+/// Arguments of the subcommands that apply a trust decision to agents.
 #[derive(Debug, Args)]
 pub(crate) struct Decision {
     #[command(flatten)]

@@ -14,7 +14,7 @@ pub struct ConfigsArgs {
     pub(crate) verb: ConfigsVerb,
 }
 
-/// What to do with configurations.
+/// Subcommands of `muster configs`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigsVerb {
     /// List configurations
@@ -126,7 +126,7 @@ pub(crate) struct ConfigsHistory {
     pub(crate) connection: Connection,
 }
 
-/// Files of configurations.
+/// Paths to read configuration files from.
 #[derive(Debug, Clone, Args)]
 pub struct Sources {
     /// File, directory, or - for standard input (repeatable)

@@ -8,7 +8,7 @@ use cli_base::args::{Connection, Consent, Output};
 use super::assignments::RolloutOptions;
 use crate::complete::{Noun, names};
 
-/// What to do with connection settings.
+/// Subcommands of `muster connections`.
 #[derive(Debug, Subcommand)]
 pub enum ConnectionsVerb {
     /// List connection profiles

@@ -5,7 +5,7 @@ use cli_base::args::{Connection, Consent, Output};
 
 use crate::complete::{Noun, names};
 
-/// Which agents a change is for. Nothing given, or an empty selector, never means everybody by accident.
+/// Selects the agents to change. A missing or empty selector never selects all agents implicitly.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SelectorArgs {
     /// Attribute and label selector, such as `service.name=web,env in (prod,stage),!canary`
@@ -68,7 +68,7 @@ pub struct LabelsArgs {
     pub(crate) verb: LabelsVerb,
 }
 
-/// What to do with labels.
+/// Subcommands of `muster labels`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum LabelsVerb {
     /// List agent labels
@@ -97,7 +97,7 @@ pub(crate) struct LabelsApply {
     #[arg(required = true, value_name = "LABEL")]
     pub(crate) labels: Vec<String>,
     #[command(flatten)]
-    pub(crate) reach: SelectorArgs,
+    pub(crate) selector_args: SelectorArgs,
     #[command(flatten)]
     pub(crate) consent: Consent,
     #[command(flatten)]
@@ -113,7 +113,7 @@ pub struct ViewsArgs {
     pub(crate) verb: ViewsVerb,
 }
 
-/// What to do with saved views.
+/// Subcommands of `muster views`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ViewsVerb {
     /// List saved views

@@ -8,7 +8,7 @@ use cli_base::args::{Connection, Consent, Output};
 use super::assignments::RolloutOptions;
 use crate::complete::{Noun, names};
 
-/// What to do with packages.
+/// Subcommands of `muster packages`.
 #[derive(Debug, Subcommand)]
 pub enum PackagesVerb {
     /// List packages

@@ -17,7 +17,7 @@ use fleet_api::agents::{AgentQuery, ForgetAgents};
 use fleet_api::commands::{AgentRestart, CustomMessage, MAX_CUSTOM_DATA, NewAgentRestart, NewCustomMessage};
 
 use super::agents::resolve_uid;
-use super::selection as reach;
+use super::selection;
 use crate::args::agent_commands::{AgentTargets, AgentsForget, AgentsRestart, AgentsSend};
 use crate::args::agents::AgentsShow;
 use crate::client;
@@ -29,7 +29,7 @@ pub(super) async fn resolve(
     client: &Client,
     targets: &AgentTargets,
 ) -> Result<(Option<Vec<String>>, Option<String>), Failure> {
-    let selector = reach::optional_selector(targets.selector.as_deref(), targets.all)?;
+    let selector = selection::optional_selector(targets.selector.as_deref(), targets.all)?;
     let mut uids = Vec::new();
     for agent in &targets.agents {
         uids.push(resolve_uid(client, agent).await?);

@@ -10,7 +10,7 @@ use fleet_api::Client;
 use fleet_api::agents::{AgentConfig, AgentDetail, AgentPage, AgentQuery, AgentSummary, Attribute, Health};
 
 use super::configs::ensure_config_exists;
-use super::{agent_commands, history, labels, selection as reach};
+use super::{agent_commands, history, labels, selection};
 use crate::args::agents::{AgentsArgs, AgentsList, AgentsShow, AgentsVerb};
 use crate::client;
 
@@ -36,7 +36,7 @@ pub fn agents(args: AgentsArgs, global: &Global) -> Result<(), Failure> {
 
 async fn list(args: AgentsList, global: &Global) -> Result<(), Failure> {
     let client = client(&args.connection, global)?;
-    reach::warn_of_pattern(args.selector.as_deref().unwrap_or_default());
+    selection::warn_of_pattern(args.selector.as_deref().unwrap_or_default());
     if !args.watch {
         let page = fetch(&client, &args).await?;
         return print(&args, &page);

@@ -19,7 +19,7 @@ use super::assignments::{find, plan, request};
 use super::configs::format_diff;
 use super::impact::with_impact;
 use super::rollout::{self, finish};
-use super::selection as reach;
+use super::selection;
 use super::selection::selector_text;
 use crate::args::assignments::{AssignmentsCreate, AssignmentsSet, RolloutArgs};
 use crate::client;
@@ -32,7 +32,7 @@ const MAX_ATTEMPTS: usize = 5;
 async fn fetch_preview(client: &Client, preview_request: &PreviewRequest) -> Result<Preview, Failure> {
     let preview = client.preview(preview_request).await?;
     super::components::warn(&preview.missing_components);
-    if let Some(text) = reach::no_agents_warning(&preview) {
+    if let Some(text) = selection::no_agents_warning(&preview) {
         output::warning(&text);
     }
     if preview.strategy.canary.as_ref().is_some_and(|canary| !canary.is_empty())
@@ -208,7 +208,7 @@ fn ensure_changeable(one: Assignment) -> Result<Assignment, Failure> {
 }
 
 pub(super) async fn set(args: AssignmentsSet, global: &Global) -> Result<(), Failure> {
-    let selector = reach::optional_selector(args.selector.as_deref(), args.all)?;
+    let selector = selection::optional_selector(args.selector.as_deref(), args.all)?;
     let client = client(&args.connection, global)?;
     let response = find(&client, &args.id).await?;
     let (tag, one) = (response.tag, ensure_changeable(response.value)?);

@@ -1,5 +1,5 @@
 //! `muster assignments`: the read-only commands. Changes are in `super::assign`, and rollout control is in
-//! `super::steer`.
+//! `super::rollout_control`.
 
 use api_base::Answer;
 use cli_base::args::Global;
@@ -17,7 +17,7 @@ use fleet_model::assignment::slot::LAYER_PREFIX;
 use super::assign::TargetRevision;
 use super::configs::ensure_config_exists;
 use super::selection::selector_text;
-use super::{assign, impact, rollout, rollout_control as steer, selection as reach};
+use super::{assign, impact, rollout, rollout_control, selection};
 use crate::args::assignments::{
     AssignmentsAgents, AssignmentsArgs, AssignmentsList, AssignmentsPreview, AssignmentsShow,
     AssignmentsVerb, Target,
@@ -48,11 +48,11 @@ pub fn assignments(args: AssignmentsArgs, global: &Global) -> Result<(), Failure
             runtime.block_on(assign::set_revision(args, TargetRevision::Current, global))
         }
         AssignmentsVerb::Set(args) => runtime.block_on(assign::set(args, global)),
-        AssignmentsVerb::Pause(args) => runtime.block_on(steer::pause(args, global)),
-        AssignmentsVerb::Resume(args) => runtime.block_on(steer::resume(args, global)),
-        AssignmentsVerb::Approve(args) => runtime.block_on(steer::approve(args, global)),
-        AssignmentsVerb::Abort(args) => runtime.block_on(steer::abort(args, global)),
-        AssignmentsVerb::Rm(args) => runtime.block_on(steer::rm(args, global)),
+        AssignmentsVerb::Pause(args) => runtime.block_on(rollout_control::pause(args, global)),
+        AssignmentsVerb::Resume(args) => runtime.block_on(rollout_control::resume(args, global)),
+        AssignmentsVerb::Approve(args) => runtime.block_on(rollout_control::approve(args, global)),
+        AssignmentsVerb::Abort(args) => runtime.block_on(rollout_control::abort(args, global)),
+        AssignmentsVerb::Rm(args) => runtime.block_on(rollout_control::rm(args, global)),
     }
 }
 
@@ -234,7 +234,7 @@ pub(super) fn request(target: &Target, limit: u32) -> Result<PreviewRequest, Fai
             false => target.config.clone(),
         },
         revision: target.revision,
-        selector: reach::selector(&target.reach)?,
+        selector: selection::selector(&target.selector_args)?,
         priority: target.priority,
         batch_percent: target.batch_percent,
         assignment: None,
@@ -247,7 +247,7 @@ async fn preview(args: AssignmentsPreview, global: &Global) -> Result<(), Failur
     let client = client(&args.connection, global)?;
     let preview = &client.preview(&request(&args.target, args.limit)?).await?;
     super::components::warn(&preview.missing_components);
-    if let Some(text) = reach::no_agents_warning(preview) {
+    if let Some(text) = selection::no_agents_warning(preview) {
         output::warning(&text);
     }
     let names = || preview.agents.iter().map(|agent| agent.instance_uid.clone()).collect();

@@ -13,7 +13,7 @@ use fleet_api::trust::{
 
 use super::agent_commands::{cell, read_limited, resolve};
 use super::agents::resolve_uid;
-use super::selection as reach;
+use super::selection;
 use crate::args::agents::AgentsShow;
 use crate::args::certificates::{
     CertificatesArgs, CertificatesVerb as Verb, Common, Decision, PolicyArgs, RuleArgs,
@@ -133,7 +133,7 @@ async fn policy(args: PolicyArgs, global: &Global) -> Result<(), Failure> {
 }
 
 async fn add_rule(args: RuleArgs, global: &Global) -> Result<(), Failure> {
-    let selector = reach::optional_selector(args.selector.as_deref(), args.all)?.unwrap_or_default();
+    let selector = selection::optional_selector(args.selector.as_deref(), args.all)?.unwrap_or_default();
     if args.origin == "anonymous" {
         output::warning(
             "agents choose their own attributes: this rule can approve anyone who reaches the OpAMP port",
@@ -159,9 +159,9 @@ fn print_status(common: &Common, status: &TrustStatus) -> Result<(), Failure> {
         ("Own credential", format!("{registered} ({on_old_credential} still on the old one)")),
     ])];
     if !rules.is_empty() {
-        let rows = rules
-            .iter()
-            .map(|rule| vec![rule.name.clone(), rule.origin.clone(), reach::selector_text(&rule.selector)]);
+        let rows = rules.iter().map(|rule| {
+            vec![rule.name.clone(), rule.origin.clone(), selection::selector_text(&rule.selector)]
+        });
         parts.push(output::table(&["rule", "origin", "selector"], rows));
     }
     if !authorities.is_empty() {

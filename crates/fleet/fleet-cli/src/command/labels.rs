@@ -15,7 +15,7 @@ use fleet_api::labels::LabelChange;
 
 use super::agents::{fetch_all_agents, resolve_uid};
 use super::selection::selector_text;
-use super::{impact, selection as reach};
+use super::{impact, selection};
 use crate::args::labels::{
     AgentsLabel, AgentsOverride, AgentsUnset, LabelsApply, LabelsArgs, LabelsList, LabelsVerb,
 };
@@ -62,7 +62,7 @@ fn describe_change(change: &LabelChange) -> String {
 }
 
 async fn apply(args: LabelsApply, global: &Global) -> Result<(), Failure> {
-    let selector = reach::selector(&args.reach)?;
+    let selector = selection::selector(&args.selector_args)?;
     let client = client(&args.connection, global)?;
     let change = LabelChange { selector: Some(selector.clone()), ..change(&args.labels)? };
     let query = AgentQuery {

@@ -1,4 +1,4 @@
-//! `muster configs render`: what one agent gets, and from which layer.
+//! `muster configs render`: one agent's rendered configuration and the layers that it comes from.
 
 use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};

@@ -1,4 +1,4 @@
-//! What `muster packages` and `muster connections` share: starting and showing the rollouts of a resource.
+//! Shared by `muster packages` and `muster connections`: starting and showing the rollouts of a resource.
 
 use cli_base::args::Global;
 use cli_base::failure::Failure;
@@ -6,7 +6,7 @@ use fleet_api::Client;
 use fleet_api::assignments::{Assignment, AssignmentQuery};
 
 use super::assign::{self, TargetRevision};
-use super::{rollout, selection as reach};
+use super::{rollout, selection};
 use crate::args::assignments::{AssignmentsCreate, RolloutArgs, RolloutOptions, Target};
 use crate::client;
 
@@ -22,9 +22,17 @@ pub(super) async fn roll_out(
     options: RolloutOptions,
     global: &Global,
 ) -> Result<(), Failure> {
-    let RolloutOptions { reach, priority, batch_percent, strategy, consent, waiting, output, connection } =
-        options;
-    let selector = reach::selector(&reach)?;
+    let RolloutOptions {
+        selector_args,
+        priority,
+        batch_percent,
+        strategy,
+        consent,
+        waiting,
+        output,
+        connection,
+    } = options;
+    let selector = selection::selector(&selector_args)?;
     let existing = assignments(&client(&connection, global)?, &resource).await?.into_iter().find(|one| {
         assign::is_same_selector(&selector, &one.selector)
             && priority.is_none_or(|priority| priority == one.priority)
@@ -34,7 +42,7 @@ pub(super) async fn roll_out(
             config: resource,
             revision: Some(revision),
             layer: false,
-            reach,
+            selector_args,
             priority,
             batch_percent,
             strategy,
@@ -52,7 +60,7 @@ pub(super) async fn status(client: &Client, resource: &str) -> Result<String, Fa
     let line = |one: &Assignment| {
         let pause =
             one.pause.as_ref().map(|pause| format!("\n  {}", rollout::pause_text(pause))).unwrap_or_default();
-        let selector = reach::selector_text(&one.selector);
+        let selector = selection::selector_text(&one.selector);
         format!("assignment/{} for {selector} is {}: {}{pause}", one.id, one.state, rollout::progress(one))
     };
     let lines: Vec<_> = assignments(client, resource).await?.iter().map(line).collect();

@@ -1,4 +1,4 @@
-//! `muster views`: saved agent list filters. `api_base::views` defines them.
+//! `muster views`: saved agent list filters. `fleet_api::views` defines them.
 
 use cli_base::args::Global;
 use cli_base::failure::{Failure, Kind};

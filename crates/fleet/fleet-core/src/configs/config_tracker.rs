@@ -196,26 +196,26 @@ impl ConfigTracker {
     }
 
     /// Returns its progress with its base.
-    pub(super) fn standing(&self, session: &ServerSession) -> Option<ApplyStatus> {
-        let whole = self.offer_standing(session);
-        self.stack.as_ref().map_or(whole, |stack| Stack::standing(stack.base(), whole))
+    pub(super) fn apply_status(&self, session: &ServerSession) -> Option<ApplyStatus> {
+        let whole = self.offer_apply_status(session);
+        self.stack.as_ref().map_or(whole, |stack| Stack::apply_status(stack.base(), whole))
     }
 
     /// Returns its progress with each layer, or only with the layer in the given slot.
     pub(super) fn layers(&self, plan: &Plan, session: &ServerSession, only: Option<Slot>) -> Vec<Tracked> {
         let Some(stack) = &self.stack else { return Vec::new() };
-        let (state, whole) = (self.offer_state(plan, session), self.offer_standing(session));
+        let (state, whole) = (self.offer_state(plan, session), self.offer_apply_status(session));
         let layers = stack.layers().iter().filter(|part| only.is_none_or(|slot| slot == part.slot));
         layers.map(|part| Stack::tracked(part, &state, whole)).collect()
     }
 
-    fn offer_standing(&self, session: &ServerSession) -> Option<ApplyStatus> {
+    fn offer_apply_status(&self, session: &ServerSession) -> Option<ApplyStatus> {
         self.offer.as_ref().map(|offer| match self.withheld.as_deref() {
-            // No answer can come, so no rollout waits for one.
+            // No response can arrive, so no rollout waits for one.
             Some(Withheld::Unsuitable(_) | Withheld::Unneeded) => ApplyStatus::Applied,
             _ => match apply_status(offer.hash(), &self.held(session)) {
                 ApplyStatus::Applied if self.unready_pods().is_some() => ApplyStatus::Applying,
-                standing => standing,
+                status => status,
             },
         })
     }
@@ -242,7 +242,7 @@ impl ConfigTracker {
     pub(super) fn compute_place(&mut self, plan: &Plan, session: &ServerSession) -> ConfigPlacement {
         if self.stack.is_some() {
             let is_applied =
-                self.withheld.is_none() && self.offer_standing(session) == Some(ApplyStatus::Applied);
+                self.withheld.is_none() && self.offer_apply_status(session) == Some(ApplyStatus::Applied);
             self.stack.iter_mut().for_each(|stack| stack.observe(plan, session.uid(), is_applied));
         }
         let (mut state, mut reason) = self.offer_state(plan, session);

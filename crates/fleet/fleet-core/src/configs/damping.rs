@@ -1,5 +1,5 @@
 //! Rate-limits agents whose own reports keep changing their desired configuration. The policy is
-//! `model::assignment::Damper`. This module tracks it per agent.
+//! `fleet_model::assignment::damper::Damper`. This module tracks it per agent.
 
 use std::sync::{MutexGuard, PoisonError};
 

@@ -40,7 +40,7 @@ impl Configs {
     }
 
     /// Re-evaluates all of an agent's offers after its approval or credential changed.
-    pub(crate) fn reconsider(&self, agent: &Arc<LiveAgent>) {
+    pub(crate) fn reevaluate(&self, agent: &Arc<LiveAgent>) {
         self.decide(agent, None);
     }
 
@@ -238,7 +238,7 @@ impl Configs {
     fn record_base_update(&self, agent: &LiveAgent, placed: &ConfigTracker) {
         let update = AgentUpdate {
             place: placed.place.clone(),
-            standing: agent.read(|session| placed.standing(session)),
+            standing: agent.read(|session| placed.apply_status(session)),
             healthy: agent.data().health(),
             was_healthy: placed.was_healthy,
             fault: None,

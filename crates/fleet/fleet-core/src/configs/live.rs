@@ -77,9 +77,9 @@ impl Configs {
         }
         for uid in rollout.watched() {
             if let Some(observed) = self.observe(server, assignment, uid, false)
-                && let Some(standing) = observed.standing()
+                && let Some(apply_status) = observed.apply_status()
             {
-                rollout.update_status(uid, standing, observed.healthy);
+                rollout.update_status(uid, apply_status, observed.healthy);
             }
         }
         rollout.ignore_failures(now)

@@ -75,7 +75,7 @@ struct Sent {
 /// Result of one sync round.
 #[derive(Debug, Default)]
 pub(crate) struct Synced {
-    /// Whether every server answered.
+    /// Whether every server responded.
     pub(crate) is_complete: bool,
     /// Whether a server has left or joined. Agents are then moving between servers.
     pub(crate) members_changed: bool,

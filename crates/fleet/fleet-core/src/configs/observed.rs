@@ -37,7 +37,7 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    pub(crate) fn standing(&self) -> Option<ApplyStatus> {
+    pub(crate) fn apply_status(&self) -> Option<ApplyStatus> {
         self.tracked.as_ref()?.standing
     }
 

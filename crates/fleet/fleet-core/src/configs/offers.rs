@@ -161,7 +161,7 @@ impl Configs {
             let plan = self.plan();
             return agent.read(|session| placed.layers(&plan, session, Some(slot))).pop();
         }
-        let standing = agent.read(|session| placed.standing(session));
+        let standing = agent.read(|session| placed.apply_status(session));
         Some(Tracked {
             desired: placed.desired,
             place: placed.place.clone(),

@@ -155,12 +155,12 @@ impl AgentState {
         !self.unapproved.load(Ordering::Acquire)
     }
 
-    /// Takes effect with the first report, or with `Configs::reconsider`.
+    /// Takes effect with the first report, or with `Configs::reevaluate`.
     pub(crate) fn set_approved(&self, approved: bool) {
         self.unapproved.store(!approved, Ordering::Release);
     }
 
-    /// Takes effect with the first report, or with `Configs::reconsider`.
+    /// Takes effect with the first report, or with `Configs::reevaluate`.
     pub(crate) fn set_credential(&self, credential: Option<Arc<OfferedCredential>>) {
         let mut offers = self.offers();
         if credential.is_some() || offers.is_some() {

@@ -293,12 +293,12 @@ impl Stack {
         }
     }
 
-    /// The standing of a part, given that of the whole offer. Another part's failure leaves it undecided.
-    pub(crate) fn standing(part: &Part, whole: Option<ApplyStatus>) -> Option<ApplyStatus> {
+    /// The apply status of a part, given that of the whole offer. Another part's failure leaves it undecided.
+    pub(crate) fn apply_status(part: &Part, whole: Option<ApplyStatus>) -> Option<ApplyStatus> {
         match (part.desired, whole) {
             (Desired::Unmanaged | Desired::Waiting(_), _) => None,
             (_, Some(ApplyStatus::Failed)) if !part.is_blamed => Some(ApplyStatus::Applying),
-            // Nothing is offered, so no rollout waits for an answer.
+            // Nothing is offered, so no rollout waits for a response.
             (_, None) => Some(ApplyStatus::Applied),
             _ => whole,
         }
@@ -314,14 +314,14 @@ impl Stack {
         (!self.base().is_blamed && !names.is_empty()).then(|| names.join(", "))
     }
 
-    /// The state of a layer, given the state, the reason and the standing of the whole offer.
+    /// The state of a layer, given the state, the reason and the apply status of the whole offer.
     pub(crate) fn tracked(
         part: &Part,
         (state, reason): &(ConfigState, String),
         whole: Option<ApplyStatus>,
     ) -> Tracked {
         use fleet_model::ConfigState as S;
-        let standing = Self::standing(part, whole);
+        let standing = Self::apply_status(part, whole);
         let is_done = standing == Some(ApplyStatus::Applied);
         let (state, reason) = match (&part.refusal, part.desired) {
             (Some(cause), _) => (S::NotConfigurable, &**cause),

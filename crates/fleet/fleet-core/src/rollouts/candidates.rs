@@ -69,7 +69,7 @@ impl Rollouts {
         let (id, mut open) = (assignment.id, false);
         self.configs.observe_all(&self.server, assignment, |_, agent| {
             let answered = matches!(
-                agent.standing(),
+                agent.apply_status(),
                 Some(ApplyStatus::Applied | ApplyStatus::Failed | ApplyStatus::Unanswered)
             );
             open |= !answered && agent.tracked.as_ref().is_some_and(|it| it.desired == Desired::Clear(id));

@@ -99,10 +99,10 @@ impl Rollouts {
             }
             if let Some(observed) = self.configs.observe(&self.server, assignment, uid, false)
                 && let Some(tracked) = observed.tracked
-                && let Some(standing) = tracked.standing
+                && let Some(apply_status) = tracked.standing
             {
-                rollout.update_status(uid, standing, observed.healthy);
-                rollout.set_assumed(uid, is_assumed(standing, &tracked.place));
+                rollout.update_status(uid, apply_status, observed.healthy);
+                rollout.set_assumed(uid, is_assumed(apply_status, &tracked.place));
             }
         }
         rollout.configure(assignment);

@@ -42,7 +42,7 @@ pub(crate) type Prepared = (Uid, SlotContent, Option<Baseline>);
 
 impl Rollouts {
     /// The change that releases the first `count` candidates, or the canaries if they are next. `None` if another
-    /// server did not answer, or another layer's rollout is testing one of them.
+    /// server did not respond, or another layer's rollout is testing one of them.
     pub(super) async fn release(
         &self,
         plan: &Plan,

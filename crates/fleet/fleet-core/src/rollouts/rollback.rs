@@ -29,7 +29,7 @@ impl Rollouts {
                 continue;
             }
             let agent = self.configs.observe(&self.server, assignment, uid, false);
-            match agent.filter(|agent| !agent.silent).and_then(|agent| agent.standing()) {
+            match agent.filter(|agent| !agent.silent).and_then(|agent| agent.apply_status()) {
                 Some(ApplyStatus::Applied) => back += 1,
                 Some(ApplyStatus::Applying | ApplyStatus::Waiting) => awaited += 1,
                 Some(ApplyStatus::Failed | ApplyStatus::Unanswered) => {}
@@ -40,7 +40,7 @@ impl Rollouts {
         (back, awaited)
     }
 
-    /// Ends a rollback once its connected agents have answered.
+    /// Ends a rollback once its connected agents have responded.
     pub(super) async fn finish_rollback(&self, id: AssignmentId) -> Result<(), StoreError> {
         let _changing = self.configs.changing.lock().await;
         let (plan, now) = (self.configs.plan(), clock::now());

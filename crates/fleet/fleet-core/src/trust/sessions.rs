@@ -159,7 +159,7 @@ impl Trust {
             return disconnect(server, agent);
         }
         self.grant(agent, record);
-        server.handler().configs.reconsider(agent);
+        server.handler().configs.reevaluate(agent);
     }
 }
 

@@ -244,7 +244,7 @@ impl Symptom {
     }
 }
 
-/// What the gate concludes about one agent.
+/// The gate's verdict on one agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// It delivers, or has nothing to deliver.

@@ -36,7 +36,7 @@ pub struct Strategy {
     pub record: Option<Record>,
 }
 
-/// What a rollout stores about itself.
+/// Persisted state of a rollout.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
@@ -56,7 +56,7 @@ impl Record {
 }
 
 stored_states! {
-    /// What a failed gate causes.
+    /// The action to take when a gate fails.
     #[derive(Default)]
     pub enum OnFailure {
         /// The rollout waits for an operator.

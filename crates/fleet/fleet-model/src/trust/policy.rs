@@ -40,7 +40,7 @@ stored_states! {
 }
 
 impl Kind {
-    /// What the API calls a policy that issues no credential.
+    /// The API value for a policy that issues no credential.
     pub const NONE: &str = "none";
 }
 

@@ -1,4 +1,4 @@
-//! The agents that alerts are about, counted per set of operator labels in one pass.
+//! Counts the agents that meet alert conditions, per set of operator labels, in one pass.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -135,7 +135,7 @@ pub(crate) fn insert(
         db.pending.index.add(key, &value, id);
     }
     if first.parts.get(Part::Description).is_some() {
-        db.pending.arrivals.push(replace::Arrived::New {
+        db.pending.arrivals.push(replace::Arrival::New {
             id,
             uid: first.uid,
             first_seen: now,
@@ -258,7 +258,7 @@ fn description_changed(
         db.pending.index.add(key, value, id);
     }
     if old.is_none() {
-        db.pending.arrivals.push(replace::Arrived::Row(id));
+        db.pending.arrivals.push(replace::Arrival::Row(id));
     }
     Ok(())
 }

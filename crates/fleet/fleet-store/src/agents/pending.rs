@@ -14,7 +14,7 @@ use store::error::StoreError;
 use store::sql::{Connection, OptionalExtension};
 
 use super::attributes::{self, IndexChanges};
-use super::replace::{self, Arrived};
+use super::replace::{self, Arrival};
 use super::statements::CredentialTimestamps;
 use super::write::Replaced;
 use crate::writer::Db;
@@ -37,7 +37,7 @@ pub(crate) struct Pending {
     /// The labels of the last enrolment token used.
     pub(super) token_labels: Option<(CredentialId, Labels)>,
     /// New agents, which may be successors of old ones.
-    pub(super) arrivals: Vec<Arrived>,
+    pub(super) arrivals: Vec<Arrival>,
     /// Disconnected agents, whose successors may already exist.
     pub(super) departures: Vec<i64>,
     /// The value of `UNINDEXED`, and when it was first set.
@@ -120,7 +120,7 @@ impl Pending {
                 let key = db.caches.key_id(db.conn, key)?;
                 self.index.add(key, &value, id);
             }
-            self.arrivals.push(Arrived::Row(id));
+            self.arrivals.push(Arrival::Row(id));
         }
         let mut select = db.conn.prepare_cached(
             "SELECT a.id, l.key, l.value FROM agent a JOIN agent_label l ON l.uid = a.uid WHERE a.id >= ?1",

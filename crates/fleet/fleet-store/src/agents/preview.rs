@@ -1,5 +1,5 @@
 //! Previews which agents an assignment would reach, and why the others would not, in one pass over all rows. It follows
-//! the same rules as `model::assignment::desired`; a test checks that the two agree.
+//! the same rules as `fleet_model::assignment::desired`; a test checks that the two agree.
 
 use std::collections::HashSet;
 

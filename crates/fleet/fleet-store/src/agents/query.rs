@@ -85,7 +85,7 @@ pub struct AgentSort {
     pub descending: bool,
 }
 
-/// What agents can be ordered by.
+/// Sort keys for agent lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SortKey {
     /// `service.name`.

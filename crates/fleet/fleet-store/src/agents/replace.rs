@@ -1,5 +1,5 @@
-//! Finds the old agent that a new one replaces. The rule is in `model::replacement`; this module finds candidates in
-//! the attribute index, by instance ID or host.
+//! Finds the old agent that a new one replaces. The rule is in `fleet_model::replacement`; this module finds candidates
+//! in the attribute index, by instance ID or host.
 
 use std::borrow::Cow;
 
@@ -26,7 +26,7 @@ const MAX_CANDIDATES: usize = 32;
 
 /// An agent that reported its first description.
 #[derive(Clone)]
-pub(super) enum Arrived {
+pub(super) enum Arrival {
     /// Its row was created in this batch.
     New { id: i64, uid: InstanceUid, first_seen: UnixMillis, identity: Identity },
     /// Its row already existed.
@@ -55,10 +55,10 @@ impl Candidate {
     }
 }
 
-fn load_arrival(db: &mut Db<'_>, arrived: Arrived) -> Result<Option<Candidate>, StoreError> {
-    Ok(match arrived {
-        Arrived::Row(id) => candidate(db, id)?.filter(|new| !new.replaces),
-        Arrived::New { id, uid, first_seen, identity } => Some(Candidate {
+fn load_arrival(db: &mut Db<'_>, arrival: Arrival) -> Result<Option<Candidate>, StoreError> {
+    Ok(match arrival {
+        Arrival::Row(id) => candidate(db, id)?.filter(|new| !new.replaces),
+        Arrival::New { id, uid, first_seen, identity } => Some(Candidate {
             id,
             uid,
             first_seen,
@@ -72,12 +72,12 @@ fn load_arrival(db: &mut Db<'_>, arrived: Arrived) -> Result<Option<Candidate>, 
 }
 
 /// Prefetches from PostgreSQL what the searches for these agents will read.
-pub(super) fn prefetch(db: &mut Db<'_>, new_agents: &[Arrived], departed: &[i64]) -> Result<(), StoreError> {
+pub(super) fn prefetch(db: &mut Db<'_>, new_agents: &[Arrival], departed: &[i64]) -> Result<(), StoreError> {
     if !db.conn.is_postgres() {
         return Ok(());
     }
     let rows =
-        new_agents.iter().filter_map(|arrived| if let Arrived::Row(id) = arrived { Some(id) } else { None });
+        new_agents.iter().filter_map(|arrival| if let Arrival::Row(id) = arrival { Some(id) } else { None });
     db.statements.select_identity.get()?.prefetch(rows.chain(departed).map(|id| [id]))?;
     let arrivals =
         new_agents.iter().map(|arrival| load_arrival(db, arrival.clone())).collect::<Result<Vec<_>, _>>()?;
@@ -99,7 +99,7 @@ pub(super) fn prefetch(db: &mut Db<'_>, new_agents: &[Arrived], departed: &[i64]
 }
 
 /// Looks for the agent that a new one replaces.
-pub(super) fn find_predecessor(db: &mut Db<'_>, arrival: Arrived) -> Result<Option<Replaced>, StoreError> {
+pub(super) fn find_predecessor(db: &mut Db<'_>, arrival: Arrival) -> Result<Option<Replaced>, StoreError> {
     let Some(new) = load_arrival(db, arrival)? else { return Ok(None) };
     let mut best: Option<(fleet_model::replacement::Replacement, Candidate)> = None;
     for other in candidate_ids(db, &new, true)? {

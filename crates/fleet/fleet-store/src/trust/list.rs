@@ -28,7 +28,7 @@ pub enum TrustFilter {
     Old(UnixMillis),
 }
 
-/// A record with what identifies its agent. The texts are empty if unknown.
+/// A trust record with its agent's name and address, which are empty if unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrustRow {
     pub record: Record,

@@ -1,5 +1,5 @@
-//! /api/v1/assignments: maps configurations to agents. See `rollouts` for pausing and resuming, `reach` for the agents
-//! that an assignment matches, and `overrides` for pins.
+//! /api/v1/assignments: maps configurations to agents. See `rollouts` for pausing and resuming, `targeting` for
+//! the agents that an assignment matches, and `overrides` for pins.
 
 use axum::Json;
 use axum::extract::State;

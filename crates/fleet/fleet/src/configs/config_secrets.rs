@@ -1,4 +1,5 @@
-//! /api/v1/config-secrets: write-only secrets that configurations reference. The rules are in `configs::secrets`.
+//! /api/v1/config-secrets: write-only secrets that configurations reference. The rules are in
+//! `fleet_core::configs::secrets`.
 
 use std::collections::BTreeSet;
 

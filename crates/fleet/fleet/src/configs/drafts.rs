@@ -81,7 +81,8 @@ async fn save_outcome(
     })
 }
 
-/// Files as a role may read them. Comparing a viewer's draft with more than this would confirm a guess of a secret.
+/// Returns the files as a role may read them. Diffing a viewer's draft against unmasked files would confirm a guessed
+/// secret.
 fn visible(role: Role, files: ConfigFiles) -> ConfigFiles {
     if role < Role::Operator { files.redacted() } else { files }
 }

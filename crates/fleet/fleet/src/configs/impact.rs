@@ -1,4 +1,4 @@
-//! Previews of pinning an agent and of clearing an assignment. Assignment previews are in `reach`.
+//! Previews of pinning an agent and of clearing an assignment. Assignment previews are in `targeting`.
 
 use axum::Json;
 use axum::extract::State;

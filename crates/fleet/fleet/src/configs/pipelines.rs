@@ -1,7 +1,7 @@
 //! A Collector's pipelines as a graph: of an agent with health and throughput, or of a revision with its changes.
 
 use agent_config::collector::Area;
-use agent_config::graph::{self, Component, Mark};
+use agent_config::graph::{self, ChangeKind, Component};
 use axum::Json;
 use axum::extract::State;
 use fleet_api::telemetry::{Pipeline, PipelineGraph, PipelineHealth, PipelineNode};
@@ -71,7 +71,7 @@ fn json(
     health: Option<&ComponentHealth>,
     window: Option<&Window>,
 ) -> PipelineGraph {
-    let mark_name = |mark: Option<Mark>| mark.map(|mark| mark.as_str().to_owned());
+    let mark_name = |mark: Option<ChangeKind>| mark.map(|mark| mark.as_str().to_owned());
     let pipeline = |one: &graph::Pipeline| {
         let signal = one.name.split('/').next().unwrap_or_default();
         // A Bridge reports the health of each resource, and nothing about its components.

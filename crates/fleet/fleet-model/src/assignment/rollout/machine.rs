@@ -114,9 +114,9 @@ impl Rollout {
     }
 
     /// Updates a released agent's status. Other agents are ignored.
-    pub fn update_status(&mut self, uid: InstanceUid, standing: ApplyStatus, healthy: Option<bool>) {
+    pub fn update_status(&mut self, uid: InstanceUid, apply_status: ApplyStatus, healthy: Option<bool>) {
         if let Some(released) = self.released.get_mut(&uid) {
-            released.apply_status = standing;
+            released.apply_status = apply_status;
             released.healthy = healthy;
         }
     }

@@ -181,14 +181,14 @@ enum Event {
 }
 
 fn any_event() -> impl Strategy<Value = Event> {
-    let standing = prop_oneof![
+    let apply_status = prop_oneof![
         6 => Just(ApplyStatus::Applied),
         1 => Just(ApplyStatus::Applying),
         1 => Just(ApplyStatus::Failed),
     ];
     prop_oneof![
         4 => Just(Event::Tick),
-        8 => (0..20u64, standing, any::<Option<bool>>()).prop_map(|(n, s, h)| Event::Report(n, s, h)),
+        8 => (0..20u64, apply_status, any::<Option<bool>>()).prop_map(|(n, s, h)| Event::Report(n, s, h)),
         1 => Just(Event::Resume),
         1 => (0..200u16).prop_map(Event::Seconds),
         2 => (0..20u64, any::<bool>()).prop_map(|(n, there)| Event::Presence(n, there)),
@@ -202,7 +202,7 @@ proptest! {
         let (mut rollout, mut next, mut now) = (Rollout::new(size, Some(APPLY_TIMEOUT)), 0u64, UnixMillis(0));
         for happening in happenings {
             match happening {
-                Event::Report(number, standing, healthy) => rollout.update_status(uid(number), standing, healthy),
+                Event::Report(number, apply_status, healthy) => rollout.update_status(uid(number), apply_status, healthy),
                 Event::Resume => drop(rollout.ignore_failures(now)),
                 Event::Presence(number, there) => rollout.update_presence(uid(number), there, None, now),
                 Event::Seconds(seconds) => now = UnixMillis(now.0 + i64::from(seconds) * 1000),
