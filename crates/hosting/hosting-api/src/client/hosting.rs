@@ -176,10 +176,6 @@ impl Client {
         self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
     }
 
-    /// `POST /projects/{project}/plan`; the same call as [`Client::plan`].
-    pub async fn deploy_plan(&self, project: &str, request: &Deploy) -> Result<Plan, ClientError> {
-        self.send(Method::POST, &(project_path(project) + "/plan"), Some(request)).await
-    }
 
     /// `GET /projects/{project}/adoption`.
     pub async fn adoption(&self, project: &str) -> Result<Adoption, ClientError> {

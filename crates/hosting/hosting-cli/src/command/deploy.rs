@@ -191,7 +191,7 @@ async fn require_working(client: &Client, project: &str) -> Result<(), Failure> 
 
 /// Fetches the server's plan and prints its warnings.
 async fn fetch_plan(client: &Client, project: &str, deploy: &Deploy) -> Result<Plan, Failure> {
-    let plan = client.deploy_plan(project, deploy).await.map_err(server_failure)?;
+    let plan = client.plan(project, deploy).await.map_err(server_failure)?;
     plan.warnings.iter().for_each(|warning| {
         // Warnings with a file location already contain the word "warning".
         match warning.contains(": warning: ") {
