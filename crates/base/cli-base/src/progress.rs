@@ -14,11 +14,13 @@ pub struct ProgressDisplay {
     on_terminal: bool,
 }
 
-impl ProgressDisplay {
-    pub fn new() -> Self {
+impl Default for ProgressDisplay {
+    fn default() -> Self {
         Self { last: Vec::new(), progress_len: 0, on_terminal: io::stderr().is_terminal() }
     }
+}
 
+impl ProgressDisplay {
     pub fn show(&mut self, text: &str) {
         self.show_all(&[text.to_owned()]);
     }

@@ -64,7 +64,7 @@ impl Store {
                  FROM restart_agent a JOIN restart r ON r.id = a.restart_id WHERE a.state = ?2",
             )?;
             let (mut rows, mut settled, mut open) = (statement.query((now.0, REQUESTED))?, Vec::new(), 0);
-            while let Some(row) = rows.next()? {
+            while let Some(row) = rows.next_row()? {
                 let uid: [u8; 16] = row.get(1)?;
                 let observation = observe(&reader.conn, &uid, row.get(2)?)?;
                 let observation = Observation {

@@ -81,7 +81,7 @@ impl Store {
                  JOIN agent_trust t ON t.uid = c.uid WHERE c.sha256 = ?1 AND c.expires_at > ?2",
             )?;
             let mut rows = statement.query((fingerprint.0, now.0))?;
-            let Some(row) = rows.next()? else { return Ok(None) };
+            let Some(row) = rows.next_row()? else { return Ok(None) };
             let uid = value::uid(&row.get::<_, [u8; 16]>(0)?)?;
             Ok(Some(CredentialOwner { uid, serial: row.get(1)?, revoked: row.get(2)? }))
         })
@@ -146,7 +146,7 @@ fn load_or_implied(conn: &Connection, uid: InstanceUid) -> Result<Option<Record>
 fn load(conn: &Connection, uid: InstanceUid) -> Result<Option<Record>, StoreError> {
     let mut statement = conn.prepare_cached(SELECT)?;
     let mut rows = statement.query([uid.as_bytes()])?;
-    let Some(row) = rows.next()? else { return Ok(None) };
+    let Some(row) = rows.next_row()? else { return Ok(None) };
     let mut credentials = conn.prepare_cached(SELECT_CREDENTIALS)?;
     Ok(Some(Record {
         uid,

@@ -1,7 +1,7 @@
 //! Routes for the agent inventory, labels, saved views and the overview.
 
-mod agents;
 mod history;
+mod inventory;
 mod labels;
 mod overview;
 mod views;
@@ -15,10 +15,10 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(routes!(overview::show))
         .routes(routes!(overview::ca))
-        .routes(routes!(agents::list))
-        .routes(routes!(agents::attribute_keys))
-        .routes(routes!(agents::forget_many))
-        .routes(routes!(agents::show, agents::forget))
+        .routes(routes!(inventory::list))
+        .routes(routes!(inventory::attribute_keys))
+        .routes(routes!(inventory::forget_many))
+        .routes(routes!(inventory::show, inventory::forget))
         .routes(routes!(history::timeline))
         .routes(routes!(history::messages))
         .routes(routes!(labels::show, labels::replace))

@@ -3,34 +3,34 @@
 mod assignments;
 pub(crate) mod config_json;
 mod config_secrets;
-mod configs;
 mod drafts;
 mod impact;
 mod overrides;
 mod pipelines;
 mod rendered;
+mod revisions;
 mod rollouts;
 pub(crate) mod scope;
 pub(super) mod strategy;
 mod targeting;
 
+pub(crate) use revisions::config_name;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-pub(crate) use self::configs::config_name;
 pub(crate) use self::drafts::check_secrets;
 use crate::context::Context;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
-        .routes(routes!(configs::list, configs::create))
-        .routes(routes!(configs::import))
+        .routes(routes!(revisions::list, revisions::create))
+        .routes(routes!(revisions::import))
         .routes(routes!(drafts::check_draft))
         .routes(routes!(drafts::diff_drafts))
-        .routes(routes!(configs::show, configs::change, configs::remove))
-        .routes(routes!(configs::revisions, configs::add_revision))
-        .routes(routes!(configs::show_revision))
-        .routes(routes!(configs::diff_revisions))
+        .routes(routes!(revisions::show, revisions::change, revisions::remove))
+        .routes(routes!(revisions::revisions, revisions::add_revision))
+        .routes(routes!(revisions::show_revision))
+        .routes(routes!(revisions::diff_revisions))
         .routes(routes!(config_secrets::list))
         .routes(routes!(config_secrets::set, config_secrets::remove))
         .routes(routes!(assignments::list, assignments::create))

@@ -19,7 +19,6 @@ pub use fleet_core::runtime::{OPAMP_PATH, Runtime, Serving, Settings};
 use utoipa_axum::router::OpenApiRouter;
 
 /// The fleet routes of `/api/v1`.
-
 pub fn api() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
         .routes(utoipa_axum::routes!(throughput::show))

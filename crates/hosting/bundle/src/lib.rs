@@ -114,7 +114,7 @@ impl Sources {
         let excluded = [options.no_upload.as_slice(), in_place].concat();
         let uploads::Packed { uploads, files, mut blobs } =
             uploads::pack(origin, &self.directory, &self.binds, &excluded)?;
-        let mut request = Deploy::from(self.deploy);
+        let mut request = self.deploy;
         request.uploads = uploads;
         request.upload_files = files;
         let mut packer = build_context::Packer::default();

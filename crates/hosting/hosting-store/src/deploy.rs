@@ -196,7 +196,7 @@ fn insert_release(db: &Db<'_>, vault: &Vault, release: &Release) -> Result<(), S
         release.files.iter().map(|((kind, name), id)| (kind.as_str(), name.as_str(), id.as_str())).collect();
     let number = next_number(db, &release.service_id)?;
     let mut spec = release.spec.clone();
-    let (key_id, ciphertext) = super::sealed::seal_release(&vault, &release.id, &mut spec)?;
+    let (key_id, ciphertext) = super::sealed::seal_release(vault, &release.id, &mut spec)?;
     db.conn
         .prepare_cached(
             "INSERT INTO service_release (id, service_id, number, spec, files, container_hash, author, message,

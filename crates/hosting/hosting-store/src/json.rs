@@ -52,7 +52,7 @@ pub(super) fn rows<T>(
 ) -> Result<Vec<T>, StoreError> {
     let mut rows = statement.query(params)?;
     let mut all = Vec::new();
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         all.push(read(&row)?);
     }
     Ok(all)
@@ -65,7 +65,7 @@ pub(super) fn first<T>(
     read: impl FnOnce(&Row<'_>) -> Result<T, StoreError>,
 ) -> Result<Option<T>, StoreError> {
     let mut rows = statement.query(params)?;
-    match rows.next()? {
+    match rows.next_row()? {
         Some(row) => read(&row).map(Some),
         None => Ok(None),
     }

@@ -311,7 +311,7 @@ fn release(row: &Row<'_>, vault: Option<&Vault>) -> Result<Release, StoreError> 
     }
     let (id, mut spec) = (json::parsed(row, 0, "release id")?, spec(row, 3)?);
     if let Some(vault) = vault {
-        super::sealed::open_release(&vault, &id, &mut spec, row, 9)?;
+        super::sealed::open_release(vault, &id, &mut spec, row, 9)?;
     }
     Ok(Release {
         id,

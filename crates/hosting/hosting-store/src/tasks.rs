@@ -158,7 +158,7 @@ impl Store {
                        ORDER BY start";
             let mut statement = reader.conn.prepare_cached(sql)?;
             let (mut rows, mut log) = (statement.query((id.as_str(), signed(offset)))?, Vec::new());
-            while let Some(row) = rows.next()?.filter(|_| log.len() < MAX_LOG_READ) {
+            while let Some(row) = rows.next_row()?.filter(|_| log.len() < MAX_LOG_READ) {
                 let skip =
                     usize::try_from(offset.saturating_sub(unsigned(row.get(0)?))).unwrap_or(usize::MAX);
                 log.extend(row.get::<_, Vec<u8>>(1)?.into_iter().skip(skip));

@@ -78,7 +78,7 @@ async fn start(
             );
         }
         let host = select_builder(
-            &services,
+            services,
             &caller,
             &project,
             deployment.compose.builder.host.as_deref(),
@@ -90,7 +90,7 @@ async fn start(
         task.host_id = Some(host);
         task.details.timeout_ms = TIMEOUT_MS;
         task.details.repository = Some(needed.repository.clone());
-        let request = build_request(&services, &task, needed, &body).await?;
+        let request = build_request(services, &task, needed, &body).await?;
         let after = json!({ "build": task.id, "service": task.service });
         entries.push(caller.entry("build.start", format!("project/{project}")).with(None, Some(after)));
         let (id, start) = (task.id.clone(), services.start_task(&task.id, &request)?);

@@ -1,5 +1,6 @@
 //! Routes for projects, deployments, services, their files and their logs.
 
+pub(crate) mod actions;
 mod adoption;
 mod canary;
 mod project_files;
@@ -8,7 +9,6 @@ mod projects;
 mod registry_grants;
 pub(crate) mod service_json;
 mod service_logs;
-pub(crate) mod services;
 
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -29,14 +29,14 @@ pub(crate) fn router() -> OpenApiRouter<Context> {
         .routes(routes!(projects::abort))
         .routes(routes!(canary::list))
         .routes(routes!(canary::approve))
-        .routes(routes!(services::list))
-        .routes(routes!(services::show, services::remove))
-        .routes(routes!(services::releases))
-        .routes(routes!(services::roll_back))
-        .routes(routes!(services::scale))
-        .routes(routes!(services::restart))
-        .routes(routes!(services::stop))
-        .routes(routes!(services::start))
+        .routes(routes!(actions::list))
+        .routes(routes!(actions::show, actions::remove))
+        .routes(routes!(actions::releases))
+        .routes(routes!(actions::roll_back))
+        .routes(routes!(actions::scale))
+        .routes(routes!(actions::restart))
+        .routes(routes!(actions::stop))
+        .routes(routes!(actions::start))
         .routes(routes!(project_source::show))
         .routes(routes!(project_source::variables, project_source::change_variables))
         .routes(routes!(service_logs::show))

@@ -14,6 +14,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::Context;
+use crate::context::hide_task_output;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()
@@ -149,7 +150,7 @@ pub(crate) async fn json(context: &Context, caller: &Caller, task: &Task) -> Res
     json.command = task.details.command.clone().filter(|_| caller.require(Role::Operator).is_ok());
     json.exit_code = task.outcome.as_ref().and_then(|it| it.exit_code);
     json.error = task.outcome.as_ref().and_then(|it| it.error.clone());
-    crate::context::hide_task_output(&caller, &mut json.error);
+    hide_task_output(caller, &mut json.error);
     json.image = task.image();
     json.created_by = task.created_by.clone();
     json.created_at = rfc3339(task.created_at);

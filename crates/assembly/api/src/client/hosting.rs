@@ -102,7 +102,7 @@ fn secret_path(project: &str, name: &str) -> String {
 }
 
 /// Result of a call that starts a deployment; `None` if there is nothing to do.
-type DeploymentResult = Result<Option<Deployment>, ClientError>;
+type Begun = Result<Option<Deployment>, ClientError>;
 
 impl Client {
     /// `GET /hosts`.
@@ -169,7 +169,7 @@ impl Client {
     }
 
     /// `POST /projects/{project}/deployments`. Returns `None` if the project is already up to date.
-    pub async fn deploy(&self, project: &str, deploy: &Deploy) -> DeploymentResult {
+    pub async fn deploy(&self, project: &str, deploy: &Deploy) -> Begun {
         self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
     }
 
@@ -198,7 +198,7 @@ impl Client {
     }
 
     /// [`Client::deploy`] with uploads and host access.
-    pub async fn deploy_request(&self, project: &str, request: &DeployRequest) -> DeploymentResult {
+    pub async fn deploy_request(&self, project: &str, request: &DeployRequest) -> Begun {
         self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(request))
             .await
     }
@@ -241,7 +241,7 @@ impl Client {
     }
 
     /// `DELETE /projects/{project}`. Returns `None` if no service had to be stopped.
-    pub async fn remove_project(&self, project: &str, volumes: bool) -> DeploymentResult {
+    pub async fn remove_project(&self, project: &str, volumes: bool) -> Begun {
         let path = format!("{}?volumes={volumes}", project_path(project));
         self.request_deployment((Method::DELETE, &path), None::<&()>).await
     }
@@ -285,7 +285,7 @@ impl Client {
     }
 
     /// `POST /projects/{project}/image-updates`.
-    pub async fn update_images(&self, project: &str, update: &UpdateImages) -> DeploymentResult {
+    pub async fn update_images(&self, project: &str, update: &UpdateImages) -> Begun {
         self.request_deployment((Method::POST, &(project_path(project) + "/image-updates")), Some(update))
             .await
     }
@@ -316,36 +316,36 @@ impl Client {
     }
 
     /// `POST /services/{project}/{service}/rollback`. Returns `None` if the service already runs that release.
-    pub async fn roll_back(&self, project: &str, service: &str, to: &Rollback) -> DeploymentResult {
+    pub async fn roll_back(&self, project: &str, service: &str, to: &Rollback) -> Begun {
         self.request_deployment((Method::POST, &(service_path(project, service) + "/rollback")), Some(to))
             .await
     }
 
     /// `POST /services/{project}/{service}/scale`. Returns `None` if the replica count is unchanged.
-    pub async fn scale(&self, project: &str, service: &str, to: Scale) -> DeploymentResult {
+    pub async fn scale(&self, project: &str, service: &str, to: Scale) -> Begun {
         self.request_deployment((Method::POST, &(service_path(project, service) + "/scale")), Some(&to)).await
     }
 
     /// `POST /services/{project}/{service}/restart`.
-    pub async fn restart_service(&self, project: &str, service: &str) -> DeploymentResult {
+    pub async fn restart_service(&self, project: &str, service: &str) -> Begun {
         self.request_deployment((Method::POST, &(service_path(project, service) + "/restart")), None::<&()>)
             .await
     }
 
     /// `POST /services/{project}/{service}/stop`. Returns `None` if the service is already stopped.
-    pub async fn stop_service(&self, project: &str, service: &str) -> DeploymentResult {
+    pub async fn stop_service(&self, project: &str, service: &str) -> Begun {
         self.request_deployment((Method::POST, &(service_path(project, service) + "/stop")), None::<&()>)
             .await
     }
 
     /// `POST /services/{project}/{service}/start`. Returns `None` if the service is not stopped.
-    pub async fn start_service(&self, project: &str, service: &str) -> DeploymentResult {
+    pub async fn start_service(&self, project: &str, service: &str) -> Begun {
         self.request_deployment((Method::POST, &(service_path(project, service) + "/start")), None::<&()>)
             .await
     }
 
     /// `DELETE /services/{project}/{service}`.
-    pub async fn remove_service(&self, project: &str, service: &str) -> DeploymentResult {
+    pub async fn remove_service(&self, project: &str, service: &str) -> Begun {
         self.request_deployment((Method::DELETE, &service_path(project, service)), None::<&()>).await
     }
 
@@ -400,11 +400,7 @@ impl Client {
         self.delete(&format!("/registries/{}", path_part(registry))).await
     }
 
-    async fn request_deployment<B: serde::Serialize>(
-        &self,
-        call: (Method, &str),
-        body: Option<&B>,
-    ) -> DeploymentResult {
+    async fn request_deployment<B: serde::Serialize>(&self, call: (Method, &str), body: Option<&B>) -> Begun {
         self.exchange(call, None, body).await.map(|response| response.value)
     }
 

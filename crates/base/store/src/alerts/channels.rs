@@ -79,7 +79,7 @@ impl Store {
                        WHERE channel IS NOT NULL ORDER BY name";
             let mut statement = reader.conn.prepare_cached(sql)?;
             let (mut rows, mut channels) = (statement.query([])?, Vec::new());
-            while let Some(row) = rows.next()? {
+            while let Some(row) = rows.next_row()? {
                 channels.push(Channel {
                     name: row.get::<_, String>(0)?.replacen(PREFIX, "", 1),
                     destination: row.get(1)?,

@@ -59,7 +59,7 @@ pub enum Rows<'s> {
 
 impl Rows<'_> {
     #[inline]
-    pub fn next(&mut self) -> Result<Option<Row<'_>>> {
+    pub fn next_row(&mut self) -> Result<Option<Row<'_>>> {
         match self {
             Self::Sqlite(rows) => Ok(rows.next()?.map(Row::Sqlite)),
             Self::Postgres(table, returned) => {
@@ -77,7 +77,7 @@ impl<T, E: From<Error>, F: FnMut(&Row<'_>) -> Result<T, E>> Iterator for Mapped<
     type Item = Result<T, E>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        match self.0.next() {
+        match self.0.next_row() {
             Ok(row) => row.map(|row| (self.1)(&row)),
             Err(error) => Some(Err(error.into())),
         }

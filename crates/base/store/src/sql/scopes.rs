@@ -74,7 +74,7 @@ fn assignments(conn: &Connection, scope: &Scope) -> Result<BTreeSet<AssignmentId
     let sql = "SELECT a.id, a.selector, c.name FROM assignment a JOIN config c ON c.id = a.config_id";
     let mut statement = conn.prepare_cached(sql)?;
     let (mut rows, mut found) = (statement.query([])?, BTreeSet::new());
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         let selector = Selector::parse(&row.get::<_, String>(1)?);
         if scope.allows_config(&row.get::<_, String>(2)?)
             && selector.is_ok_and(|it| scope.allows_selector(&it))

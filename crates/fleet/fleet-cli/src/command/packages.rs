@@ -151,7 +151,7 @@ async fn upload(args: PackagesUpload, global: &Global) -> Result<(), Failure> {
     let mut cursor = file.try_clone().map_err(|error| Failure::of(&error))?;
     let upload = PackageUpload { platform, r#type: kind, signature, sha256 };
     let mut sending = std::pin::pin!(client.upload_package(&name, &version, upload, file.into()));
-    let mut shown = ProgressDisplay::new();
+    let mut shown = ProgressDisplay::default();
     let period = Duration::from_millis(if std::io::stderr().is_terminal() { 250 } else { 10_000 });
     let package = loop {
         match tokio::time::timeout(period, &mut sending).await {

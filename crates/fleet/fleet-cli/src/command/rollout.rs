@@ -101,7 +101,7 @@ async fn wait_for_rollout(
     mut one: Assignment,
     deadline: Instant,
 ) -> Result<(Assignment, Result<(), Failure>), Failure> {
-    let mut display = ProgressDisplay::new();
+    let mut display = ProgressDisplay::default();
     let line = |one: &Assignment| {
         let stage = stages::stage(one).map(|stage| format!("; {stage}")).unwrap_or_default();
         format!("assignment/{} {}: {}{stage}", one.id, one.state, progress(one))
@@ -158,7 +158,7 @@ fn final_result(one: &Assignment) -> Option<Result<(), Failure>> {
 
 /// Waits until an assignment that is being cleared has been removed.
 pub(super) async fn wait_for_removal(client: &Client, id: &str, limit: Duration) -> Result<(), Failure> {
-    let (deadline, mut display) = (Instant::now() + limit, ProgressDisplay::new());
+    let (deadline, mut display) = (Instant::now() + limit, ProgressDisplay::default());
     loop {
         match client.assignment(id).await {
             Err(error) if error.status() == Some(404) => return Ok(()),

@@ -96,7 +96,7 @@ impl Store {
             ))?;
             let mut rows = statement.query((AgentCapabilities::AcceptsRemoteConfig as i64, uid))?;
             let mut found = Vec::new();
-            while let Some(row) = rows.next()? {
+            while let Some(row) = rows.next_row()? {
                 let id = row.get(0)?;
                 let has = |set: &Selected| set.contains(id);
                 let is_bridge = bridges.iter().any(has);

@@ -62,13 +62,13 @@ impl Store {
             let mut groups = Groups { found: BTreeMap::new(), open: &open, added: BTreeMap::new() };
             if stalled.is_none() {
                 let mut rows = select.query([])?;
-                while let Some(row) = rows.next()? {
+                while let Some(row) = rows.next_row()? {
                     groups.add(&row, false)?;
                 }
             }
             for uid in stalled.iter().flatten() {
                 let mut rows = select.query([uid.as_bytes()])?;
-                if let Some(row) = rows.next()? {
+                if let Some(row) = rows.next_row()? {
                     groups.add(&row, true)?;
                 }
             }

@@ -55,7 +55,7 @@ pub(super) fn page(
     let mut statement = conn.prepare_cached(&sql)?;
     let (mut rows, mut positions) = (statement.query(params_from_iter(values))?, Vec::new());
     while positions.len() < limit
-        && let Some(row) = rows.next()?
+        && let Some(row) = rows.next_row()?
     {
         let id = row.get(0)?;
         if selected.contains(id) {

@@ -87,7 +87,7 @@ impl Store {
             )?;
             let mut rows = statement.query([AgentCapabilities::AcceptsRemoteConfig as i64])?;
             let (mut gaps, mut by_blob) = (ComponentGaps::default(), HashMap::new());
-            while let Some(row) = rows.next()? {
+            while let Some(row) = rows.next_row()? {
                 let id = row.get(0)?;
                 if !selected.contains(id) || stronger.iter().any(|other| other.contains(id)) {
                     continue;

@@ -156,7 +156,7 @@ fn expired(db: &Db<'_>, before: UnixMillis, limit: u32) -> Result<Vec<(i64, Inst
 
 fn agents(mut rows: Rows<'_>) -> Result<Vec<(i64, InstanceUid)>, StoreError> {
     let mut expired = Vec::new();
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         expired.push((row.get(0)?, value::uid(&row.get::<_, [u8; 16]>(1)?)?));
     }
     Ok(expired)

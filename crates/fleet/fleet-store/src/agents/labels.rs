@@ -106,7 +106,7 @@ fn all(reader: &Reader) -> Result<HashMap<InstanceUid, Labels>, StoreError> {
     let mut statement = reader.conn.prepare_cached("SELECT uid, key, value FROM agent_label")?;
     let mut rows = statement.query([])?;
     let mut all: HashMap<InstanceUid, Labels> = HashMap::new();
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         let uid = row.get_ref(0)?.as_blob().map_err(|_| StoreError::Corrupt("instance_uid"))?;
         all.entry(value::uid(uid)?).or_default().insert(row.get(1)?, row.get(2)?);
     }
@@ -120,7 +120,7 @@ fn selected(reader: &Reader, selector: &Selector) -> Result<Vec<InstanceUid>, St
     let mut statement = transaction.prepare_cached("SELECT id, uid FROM agent ORDER BY id")?;
     let mut rows = statement.query([])?;
     let mut uids = Vec::new();
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         if selected.contains(row.get(0)?) {
             uids.push(value::uid(
                 row.get_ref(1)?.as_blob().map_err(|_| StoreError::Corrupt("instance_uid"))?,

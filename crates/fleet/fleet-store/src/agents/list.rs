@@ -115,7 +115,7 @@ fn scan(
     let sql = format!("SELECT a.id, {key}{searched} FROM agent a WHERE {}", condition.text);
     let mut statement = conn.prepare_cached(&sql)?;
     let mut rows = statement.query(params_from_iter(&condition.values))?;
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         let id = row.get(0)?;
         if !selected.contains(id) {
             continue;

@@ -113,7 +113,7 @@ impl Pending {
              WHERE agent_id >= ?1 AND description IS NOT NULL ORDER BY agent_id",
         )?;
         let mut rows = select.query([from])?;
-        while let Some(row) = rows.next()? {
+        while let Some(row) = rows.next_row()? {
             let id = row.get(0)?;
             let attributes = attributes::decode(row.get_ref(1)?.as_blob_or_null().unwrap_or_default());
             for (key, value) in attributes::index_rows(&attributes) {
@@ -127,7 +127,7 @@ impl Pending {
         )?;
         let lacks_labels = db.statements.delete_setting.get()?.execute([LABELS_UNINDEXED])? > 0;
         let mut rows = select.query([if lacks_labels { 0 } else { from }])?;
-        while let Some(row) = rows.next()? {
+        while let Some(row) = rows.next_row()? {
             let key = db.caches.key_id(db.conn, &row.get::<_, String>(1)?)?;
             let (value, id) = (row.get::<_, String>(2)?, row.get(0)?);
             self.index.add(key, &value, id);

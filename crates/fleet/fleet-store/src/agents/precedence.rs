@@ -66,7 +66,7 @@ fn rows(conn: &Connection, slot: Slot) -> Result<Vec<Row>, StoreError> {
     ))?;
     let mut found = statement.query([!slot.is_config()])?;
     let mut rows = Vec::new();
-    while let Some(row) = found.next()? {
+    while let Some(row) = found.next_row()? {
         let at = usize::try_from(row.get::<_, i64>(0)?).unwrap_or(0);
         if rows.len() <= at {
             rows.resize(at + 1, Row::Excluded);

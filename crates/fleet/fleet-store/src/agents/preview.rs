@@ -119,7 +119,7 @@ fn preview(reader: &Reader, query: &PreviewQuery) -> Result<Preview, StoreError>
          FROM agent a LEFT JOIN {table} c ON c.agent_id = a.id WHERE a.replaced_by IS NULL"
     ))?;
     let mut rows = statement.query([])?;
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         let id = row.get(0)?;
         if !selected.contains(id) {
             continue;

@@ -71,7 +71,7 @@ pub(super) fn page(
     let mut statement = conn.prepare_cached(&sql)?;
     let mut rows = statement.query(params_from_iter(&condition.values))?;
     let (mut total, mut positions) = (0, Vec::new());
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         total = unsigned(row.get(0)?);
         if let Some(id) = row.get::<_, Option<i64>>(1)? {
             positions.push((owned(row.get_ref(2)?)?, id));

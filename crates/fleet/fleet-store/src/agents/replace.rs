@@ -174,7 +174,7 @@ fn candidate_ids(db: &mut Db<'_>, agent: &Candidate, older: bool) -> Result<Vec<
         let key = db.caches.key_id(db.conn, key)?;
         let mut rows = postings(db, older).get()?.query((key, value, chunk_of(agent.id)))?;
         let mut set = IdSet::default();
-        while let Some(row) = rows.next()? {
+        while let Some(row) = rows.next_row()? {
             let bytes = row.get_ref(1)?.as_blob().map_err(|_| StoreError::Corrupt("posting list"))?;
             set.add(row.get(0)?, Chunk::decode(bytes)?);
         }

@@ -100,7 +100,7 @@ fn agents_with(conn: &Connection, requirement: &Requirement) -> Result<(bool, Id
 }
 
 fn collect(mut rows: Rows<'_>, found: &mut IdSet) -> Result<(), StoreError> {
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         let bytes = row.get_ref(1)?.as_blob().map_err(|_| StoreError::Corrupt("posting list"))?;
         found.add(row.get(0)?, Chunk::decode(bytes)?);
     }

@@ -30,7 +30,7 @@ impl Store {
             ))?;
             let mut found: HashMap<String, HashMap<String, u64>> = HashMap::new();
             let mut rows = statement.query([])?;
-            while let Some(row) = rows.next()? {
+            while let Some(row) = rows.next_row()? {
                 let text = |column| Ok::<_, store::sql::Error>(row.get_ref(column)?.as_str()?);
                 let (name, version, count) = (text(0)?, text(1)?, value::unsigned(row.get(2)?));
                 match found.get_mut(name).and_then(|versions| versions.get_mut(version)) {

@@ -47,7 +47,7 @@ impl Store {
                 .conn
                 .prepare_cached("SELECT id, uid FROM agent WHERE ?1 OR replaced_by IS NULL ORDER BY id")?;
             let (mut rows, mut uids) = (statement.query([replaced])?, Vec::new());
-            while let Some(row) = rows.next()? {
+            while let Some(row) = rows.next_row()? {
                 if selected.contains(row.get(0)?) {
                     uids.push(value::uid(&row.get::<_, [u8; 16]>(1)?)?);
                 }

@@ -106,7 +106,7 @@ impl Store {
                  WHERE in_use = 1 AND expires_at > ?1 GROUP BY ca_id",
             )?;
             let mut rows = statement.query([now.0])?;
-            while let Some(row) = rows.next()? {
+            while let Some(row) = rows.next_row()? {
                 let agents = unsigned(row.get(1)?);
                 counts.registered += agents;
                 counts.old += unsigned(row.get(2)?);

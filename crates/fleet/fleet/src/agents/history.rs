@@ -11,7 +11,7 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::PathPart;
 
-use super::agents::unknown;
+use super::inventory::unknown;
 use crate::context::{Context, instance_uid};
 
 /// Shows an agent's event timeline, newest first.

@@ -14,7 +14,7 @@ use server_base::http::request::{Body, PathPart};
 use server_base::http::version::{IfMatch, Tagged};
 use store::AuditEntry;
 
-use super::agents::unknown;
+use super::inventory::unknown;
 use crate::context::{Context, instance_uid};
 
 /// Maximum number of agents listed in one request. Larger sets need a selector.

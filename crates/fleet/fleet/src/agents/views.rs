@@ -14,7 +14,7 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, PathPart, label};
 
-use super::agents::{config_state_choices, health, sort_choices};
+use super::inventory::{config_state_choices, health, sort_choices};
 use crate::context::Context;
 
 /// Maximum number of columns, twice what the console offers.

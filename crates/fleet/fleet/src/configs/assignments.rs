@@ -22,7 +22,7 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::{Body, Parameters, PathPart};
 use server_base::http::version::{IfMatch, Tagged};
 
-use super::configs::unknown as unknown_config;
+use super::revisions::unknown as unknown_config;
 use super::{config_json, strategy};
 use crate::context::Context;
 

@@ -15,8 +15,8 @@ use server_base::http::problem::ApiError;
 use server_base::http::request::LargeBody;
 
 use super::config_json::{self, problem};
-use super::configs::{config_name, find, load_revision, unknown};
-use super::scope;
+use super::revisions::{find, load_revision, unknown};
+use super::{config_name, scope};
 use crate::context::Context;
 
 /// Validates files without saving them, and reports what saving would do.

@@ -41,7 +41,7 @@ pub(super) async fn of_pin(
 ) -> Result<Json<Impact>, ApiError> {
     let uid = crate::context::instance_uid(&uid)?;
     require_agent(&context, uid).await?;
-    super::configs::only_config(&config)?;
+    super::revisions::only_config(&config)?;
     let (row, _) = revision_of(&context, &caller, &config, revision).await?;
     Ok(Json(context.configs.impact(Planned::Pin(uid), &row, MAX_LISTED).await?.0))
 }

@@ -30,7 +30,7 @@ pub(super) async fn pin(
     caller.require(Role::Operator)?;
     let uid = crate::context::instance_uid(&uid)?;
     require_agent(&context, uid).await?;
-    super::configs::only_config(&config)?;
+    super::revisions::only_config(&config)?;
     let (row, _) = revision_of(&context, &caller, &config, revision).await?;
     let number = row.number;
     let entry = caller.entry("agent.pin", format!("agent/{uid}"));

@@ -14,8 +14,8 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Parameters, PathPart};
 
-use super::configs::{find, load_revision};
 use super::drafts::run_blocking;
+use super::revisions::{find, load_revision};
 use crate::context::Context;
 
 /// Shows the pipelines of an agent's effective configuration, with component health and throughput.

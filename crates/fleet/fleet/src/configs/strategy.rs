@@ -141,7 +141,7 @@ pub(super) fn covered(one: &Assignment, status: Option<&Status>) -> Option<GateC
 
 /// Validates a configuration name with the same rules as the routes.
 pub fn check_config_name(name: &str) -> Result<(), ApiError> {
-    super::configs::config_name(name.to_owned()).map(drop)
+    super::config_name(name.to_owned()).map(drop)
 }
 
 /// Validates rollout settings with the same rules as the routes.

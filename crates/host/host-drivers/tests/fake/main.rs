@@ -277,7 +277,7 @@ async fn recent_observation_is_reused_unless_something_changed() {
     assert!(requests.len() == 1 && requests[0].contains("/images/nginx:2/json"), "{requests:?}");
     let changed = BTreeSet::from(["c0001".to_owned()]);
     for request in [
-        ObserveRequest { changed: changed, ..recent.clone() },
+        ObserveRequest { changed, ..recent.clone() },
         ObserveRequest { refresh_lists: true, ..recent },
         ObserveRequest::default(),
     ] {

@@ -176,7 +176,6 @@ impl Client {
         self.request_deployment((Method::POST, &(project_path(project) + "/deployments")), Some(deploy)).await
     }
 
-
     /// `GET /projects/{project}/adoption`.
     pub async fn adoption(&self, project: &str) -> Result<Adoption, ClientError> {
         self.get(&(project_path(project) + "/adoption")).await

@@ -175,7 +175,7 @@ pub(super) async fn wait_for_deployment(
     mut one: Deployment,
     deadline: Instant,
 ) -> Result<(Deployment, Result<(), Failure>), Failure> {
-    let mut shown = ProgressDisplay::new();
+    let mut shown = ProgressDisplay::default();
     shown.show_all(&progress(&one));
     loop {
         if let Some(result) = final_result(&one) {

@@ -68,7 +68,7 @@ enum JoinProgress {
 
 /// Waits until the host has joined and its container engine responds.
 async fn wait_for_host(client: &Client, id: &str, deadline: Instant) -> Result<Host, Failure> {
-    let mut shown = ProgressDisplay::new();
+    let mut shown = ProgressDisplay::default();
     loop {
         match poll_join(client, id).await {
             Ok(JoinProgress::Joined(host)) => {

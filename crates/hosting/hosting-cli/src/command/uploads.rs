@@ -14,7 +14,7 @@ pub(super) async fn send(client: &Client, mut blobs: Blobs) -> Result<(), Failur
         missing.extend(response.items.iter().filter_map(|hash| blobs.remove_entry(hash)));
     }
     let total: usize = missing.iter().map(|(_, content)| content.len()).sum();
-    let (mut progress, mut sent) = (ProgressDisplay::new(), 0);
+    let (mut progress, mut sent) = (ProgressDisplay::default(), 0);
     for (sha256, content) in missing {
         let before = sent;
         sent += content.len();

@@ -117,11 +117,8 @@ impl Services {
             };
             allocations.writes.push(write);
         }
-        if allocations
-            .writes
-            .iter()
-            .any(|it| matches!(it, ProjectWrite::PutNetwork(_) | ProjectWrite::RemoveNetwork(_)))
-        {
+        let is_network = |it: &_| matches!(it, ProjectWrite::PutNetwork(_) | ProjectWrite::RemoveNetwork(_));
+        if allocations.writes.iter().any(is_network) {
             self.topology.invalidate();
         }
         Ok(allocations.writes)

@@ -24,7 +24,7 @@ use utoipa_axum::routes;
 
 use super::{drain, placement};
 use crate::context::{Context, find_host};
-use crate::services::services::find_service;
+use crate::services::actions::find_service;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
     OpenApiRouter::new()

@@ -17,7 +17,7 @@ use utoipa_axum::routes;
 use super::{ACTION, message, tracked};
 use crate::context::Context;
 use crate::context::scope::require_confined;
-use crate::services::services::require_own_hosts;
+use crate::services::actions::require_own_hosts;
 use crate::services::{deployment_response, find};
 
 pub(crate) fn router() -> OpenApiRouter<Context> {

@@ -12,7 +12,7 @@ use scheduler::{Presence, describe};
 use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 
-use crate::context::Context;
+use crate::context::{Context, hide_task_output};
 
 /// A host's connection state, as needed to display its replicas.
 pub(crate) struct HostPresence {
@@ -56,7 +56,7 @@ pub(crate) async fn hosts(context: &Context) -> Result<Hosts, ApiError> {
 /// Removes job output that the caller may not read from a deployment. Every role may read a replica's log.
 pub(crate) fn for_caller(caller: &Caller, mut deployment: Deployment) -> Deployment {
     let reasons = deployment.services.iter_mut().map(|it| &mut it.reason).chain([&mut deployment.reason]);
-    reasons.for_each(|reason| crate::context::hide_task_output(&caller, reason));
+    reasons.for_each(|reason| hide_task_output(caller, reason));
     deployment
 }
 

@@ -19,8 +19,8 @@ use server_base::http::caller::Caller;
 use server_base::http::problem::ApiError;
 use server_base::http::request::{Parameters, PathParts};
 
+use super::actions::find_service;
 use super::service_json;
-use super::services::find_service;
 use crate::context::Context;
 
 /// Interval between keep-alives on a log stream.

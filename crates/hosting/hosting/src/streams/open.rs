@@ -16,7 +16,7 @@ use server_base::http::problem::ApiError;
 use tokio::sync::oneshot;
 
 use crate::Context;
-use crate::services::services::find_service;
+use crate::services::actions::find_service;
 
 /// Timeout for a host to start a command or connect.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(45);

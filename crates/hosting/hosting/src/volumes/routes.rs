@@ -25,6 +25,7 @@ use utoipa_axum::routes;
 
 use super::records::{BackupRecord, BackupState, RestoreRecord, ScheduleRecord};
 use crate::Context;
+use crate::context::hide_task_output;
 use crate::services::service_json;
 
 pub(crate) fn router() -> OpenApiRouter<Context> {
@@ -60,14 +61,14 @@ async fn find_for<R: Record>(
 /// Returns a backup as the caller may see it: commands and their output require the operator role.
 fn backup_view(caller: &Caller, backup: &BackupRecord) -> Backup {
     let mut view = backup.view();
-    crate::context::hide_task_output(&caller, &mut view.error);
+    hide_task_output(caller, &mut view.error);
     caller.mask_command(&mut view.restore_command);
     view
 }
 
 fn restore_view(caller: &Caller, restore: &RestoreRecord) -> Restore {
     let mut view = restore.view();
-    crate::context::hide_task_output(&caller, &mut view.error);
+    hide_task_output(caller, &mut view.error);
     view
 }
 

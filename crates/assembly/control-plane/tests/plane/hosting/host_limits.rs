@@ -1,7 +1,7 @@
 //! Hosts that send oversized, too frequent or impossible data: the server bounds what it stores and shows, and keeps
 //! running.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use host_proto::limits::{HOST_LOG_LINES, MAX_MESSAGE, MAX_NAME_CHARS, MESSAGE_BURST, MESSAGES_PER_SECOND};
 use host_proto::message::{
@@ -11,6 +11,7 @@ use host_proto::{ToAgent, ToServer};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use testkit::{HelloOptions, Machine, SimHost, until_some, with_deadline, within};
+use tokio::time::Instant;
 
 use super::hosts::Api;
 use crate::world::{World, simulate};

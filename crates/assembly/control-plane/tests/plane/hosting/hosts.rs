@@ -9,6 +9,7 @@ use host_proto::ToAgent;
 use host_proto::join::JoinResponse;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+use server_base::simulation::Simulation;
 use testkit::sim_host::SimHostState;
 use testkit::{
     HelloOptions, ImageBehavior, Machine, Operator, SimHost, poll_until_some, with_deadline, within,
@@ -92,6 +93,10 @@ impl<'a> Api<'a> {
     pub(crate) async fn outcome(&self, id: &Value) -> Deployment {
         let path = format!("/deployments/{}", id.as_str().unwrap());
         let finished = poll_until_some(async || {
+            if Simulation::current().is_some() {
+                // Simulated time is free, but each request costs CPU time.
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
             let (_, body) = self.call("GET", &path, None).await;
             let deployment: Deployment = serde_json::from_value(body).unwrap();
             Some(deployment).filter(|it| !matches!(it.state.as_str(), "running" | "rolling back"))

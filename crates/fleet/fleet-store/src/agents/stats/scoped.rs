@@ -42,7 +42,7 @@ impl Store {
             let mut found = Vec::new();
             for key in keys {
                 let mut rows = select.query([&key])?;
-                while let Some(row) = rows.next()? {
+                while let Some(row) = rows.next_row()? {
                     let chunk = Chunk::decode(&row.get::<_, Vec<u8>>(1)?)?;
                     if chunk.members(row.get(0)?).any(|id| selected.contains(id)) {
                         found.push(key.clone());
@@ -74,7 +74,7 @@ fn count_agents(conn: &Connection, selected: &Selected) -> Result<FleetStats, St
     let (mut stats, mut versions) = (FleetStats::default(), BTreeMap::<(String, String), u64>::new());
     let mut statement = conn.prepare_cached(&sql)?;
     let mut rows = statement.query(params_from_iter(values))?;
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         if !selected.contains(row.get(0)?) {
             continue;
         }
@@ -109,7 +109,7 @@ fn failures(
         ConfigState::Failed.number()
     ))?;
     let (mut rows, mut found) = (statement.query([])?, BTreeMap::new());
-    while let Some(row) = rows.next()? {
+    while let Some(row) = rows.next_row()? {
         if selected.contains(row.get(0)?) {
             let uid = value::uid(&row.get::<_, [u8; 16]>(1)?)?;
             found.entry(row.get::<_, Option<String>>(2)?.unwrap_or_default()).or_insert((0, uid)).0 += 1;

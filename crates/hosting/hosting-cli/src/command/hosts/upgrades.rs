@@ -132,7 +132,7 @@ fn elf_machine(header: &[u8]) -> Option<&'static str> {
 
 async fn follow(client: &Client, mut upgrade: HostUpgrade) -> Result<HostUpgrade, Failure> {
     output::note(&format!("Upgrade {} has started. It continues if you interrupt this command.", upgrade.id));
-    let mut shown = ProgressDisplay::new();
+    let mut shown = ProgressDisplay::default();
     while upgrade.state == "running" {
         let wave = upgrade.hosts.iter().filter_map(|it| it.wave).max();
         let line = |it: &UpgradedHost| {

@@ -28,7 +28,7 @@ async fn follow<T>(
     fetch: impl AsyncFn() -> Result<T, ClientError>,
     progress: impl Fn(&T) -> Option<String>,
 ) -> Result<T, Failure> {
-    let (mut shown, started_at, mut reachable) = (ProgressDisplay::new(), Instant::now(), true);
+    let (mut shown, started_at, mut reachable) = (ProgressDisplay::default(), Instant::now(), true);
     while let Some((text, limit)) = progress(&current).zip(limit) {
         if started_at.elapsed() >= limit {
             return Err(Failure::new(

@@ -8,10 +8,11 @@ use testkit::until_async;
 
 use super::{IngressHost, NAME, assert_refused, until_response_contains, web};
 use crate::hosting::hosts::{Api, deploy_ok};
-use crate::world::World;
+use crate::world::{World, simulate};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn canary_needs_current_ingress_and_advances_on_traffic_or_approval() {
+    simulate();
     let dir = tempfile::tempdir().unwrap();
     let world = World::start(dir.path()).await;
     let api = Api::admin(&world).await;
