@@ -17,6 +17,7 @@ export interface components {
             password?: string | null;
             /** @description `viewer`, `operator` or `admin`. */
             role: components["schemas"]["Role"];
+            scope?: components["schemas"]["Scope"] | null;
         };
         /** @description Body of `PATCH /users/{name}`. Omitted fields are unchanged. */
         AccountChange: {
@@ -31,11 +32,11 @@ export interface components {
         /** @description Response of `GET /users`. */
         AccountList: {
             /** @description Every user by name. */
-            items: components["schemas"]["ScopedAccount"][];
+            items: components["schemas"]["Account"][];
         };
         /** @enum {string} */
         ActorKind: "user" | "token" | "system";
-        /** @description In a deploy request: take over a project that Docker Compose runs. Requires a host that permits host access. */
+        /** @description In a deploy request: adopt a project that Docker Compose runs. Requires a host that permits host access. */
         Adopt: {
             /** @description The project directory on the host. Defaults to the one that its containers record. */
             directory?: string | null;
@@ -153,7 +154,7 @@ export interface components {
             /** @description All reported capability bits, as a decimal string (JSON numbers lose precision above 2^53). */
             capability_bits: string;
             components: components["schemas"]["Components"] | null;
-            /** @description Package statuses, as reported. */
+            /** @description Connection settings status, as reported. */
             connection_settings_status: unknown;
             credential: components["schemas"]["CredentialRef"] | null;
             /** @description Custom message capabilities that it supports. */
@@ -197,7 +198,7 @@ export interface components {
              */
             size: number;
         };
-        /** @description What one agent lacks. */
+        /** @description The components that one agent lacks. */
         AgentMissingComponents: {
             /** @description Such as `receivers/kafka`. */
             components: string[];
@@ -231,7 +232,7 @@ export interface components {
             agents: components["schemas"]["RestartedAgent"][];
             /** @description Whether every agent has an outcome. */
             done: boolean;
-            /** @description Its id. */
+            /** @description Restart ID. */
             id: string;
         };
         /** @description Summary of an agent. */
@@ -277,18 +278,6 @@ export interface components {
             /** @description `service.version`. */
             version: string | null;
         };
-        /** @description An enrolment token with what it gives to its agents. */
-        AgentToken: components["schemas"]["Token"] & {
-            /**
-             * Format: int64
-             * @description Seconds after which a disconnected agent is forgotten. `null`: the server's `--agent-expiry`.
-             */
-            agent_expiry_seconds?: number | null;
-            /** @description Labels that each agent gets when it enrols. */
-            agent_labels?: {
-                [key: string]: string;
-            };
-        };
         /** @description An agent's approval and credentials. */
         AgentTrust: {
             /** @description The address of its last connection. */
@@ -321,13 +310,13 @@ export interface components {
             /** @description The `cursor` of the next page. */
             next_cursor: string | null;
         };
-        /** @description Something that is or was wrong. */
+        /** @description A pending, firing or resolved alert. */
         Alert: {
-            /** @description Since when its condition has been absent. It resolves if that lasts. */
+            /** @description When its condition cleared. The alert resolves if it stays clear. */
             clear_since: string | null;
             /**
              * Format: int64
-             * @description How many agents it stands for; otherwise 1.
+             * @description Number of affected agents; 1 for other alerts.
              */
             count: number;
             /** @description When it fired. */
@@ -336,12 +325,12 @@ export interface components {
             host: string | null;
             /**
              * Format: int64
-             * @description Its number.
+             * @description Alert ID.
              */
             id: number;
             /**
              * Format: int64
-             * @description The number of the host alert that explains it and is sent in its place.
+             * @description ID of the host alert that inhibits it and is sent instead.
              */
             inhibited_by: number | null;
             /** @description The project that it belongs to. */
@@ -360,12 +349,12 @@ export interface components {
             state: components["schemas"]["AlertState"];
             /** @description What is affected: `project/service`, a host, a domain, or the labels that its agents share. */
             subject: string;
-            /** @description One sentence for people. */
+            /** @description Human-readable summary. */
             summary: string;
         };
-        /** @description Where alerts are sent. Its credentials are never shown. */
+        /** @description A notification channel for alerts. Its credentials are never shown. */
         AlertChannel: {
-            /** @description When. */
+            /** @description Creation time. */
             created_at: string;
             /** @description Who created it. */
             created_by: string;
@@ -380,7 +369,7 @@ export interface components {
             name: string;
             /**
              * Format: int64
-             * @description The messages that wait for delivery.
+             * @description Number of queued messages.
              */
             pending: number;
             scope: components["schemas"]["Scope"] | null;
@@ -481,11 +470,12 @@ export interface components {
             revoked_at: string | null;
             /** @description `viewer`, `operator` or `admin`; capped at the owner's role. */
             role: components["schemas"]["Role"];
+            scope?: components["schemas"]["Scope"] | null;
         };
         /** @description Response of `GET /api-tokens`. */
         ApiTokenList: {
             /** @description The caller's tokens, or all tokens for administrators; newest first. */
-            items: components["schemas"]["ScopedApiToken"][];
+            items: components["schemas"]["ApiToken"][];
         };
         /** @description Response of `GET /app-telemetry`. */
         AppTelemetry: {
@@ -511,7 +501,7 @@ export interface components {
         };
         /** @description Body of `POST /sources/{name}/approve`. */
         ApproveCommit: {
-            /** @description The full ID of the commit that waits. */
+            /** @description The full ID of the commit that is awaiting approval. */
             commit: string;
         };
         /** @enum {string} */
@@ -524,7 +514,7 @@ export interface components {
             error: string | null;
             /** @description `host.name`. */
             host: string | null;
-            /** @description Its identity. */
+            /** @description The agent's instance_uid. */
             instance_uid: string;
             /** @description `service.name`. */
             name: string | null;
@@ -563,8 +553,13 @@ export interface components {
             created_at: string;
             /** @description Who created it. */
             created_by: string;
+            gates?: components["schemas"]["GateCoverage"] | null;
             /** @description Its id. */
             id: string;
+            /** @description What is assigned: `config`, `package`, `opamp`, `telemetry` or `other`. */
+            kind: components["schemas"]["AssignmentKind"];
+            /** @description Whether the configuration is added to what its agents otherwise get. */
+            layer: boolean;
             pause: components["schemas"]["Pause"] | null;
             /**
              * Format: int32
@@ -578,6 +573,13 @@ export interface components {
              * @description The target revision during a rollout, otherwise the settled revision.
              */
             revision: number;
+            /**
+             * Format: int32
+             * @description The batch size of the current or last rollout; `batch_percent` is the default for the next one.
+             */
+            rollout_batch_percent: number | null;
+            /** @description The strategy of the current or last rollout, with every field. */
+            rollout_strategy: components["schemas"]["RolloutStrategy"];
             /** @description Agent selector; empty matches every agent. */
             selector: string;
             /**
@@ -585,20 +587,31 @@ export interface components {
              * @description The revision for agents not released by a rollout; `null` until the first rollout completes.
              */
             settled_revision: number | null;
+            /** @description Progress of that rollout. */
+            stage: components["schemas"]["RolloutStage"];
             /** @description `rolling`, `paused`, `done`, `aborted`, `clearing`, `rolling back` or `rolled back`. */
             state: components["schemas"]["AssignmentState"];
+            /** @description The defaults for its rollouts; only the fields that were set. */
+            strategy: components["schemas"]["RolloutStrategy"];
+            /**
+             * Format: int64
+             * @description How many of the agents in `progress.applied` last reported that they are unhealthy.
+             */
+            unhealthy: number;
             /**
              * @description Time of the last change, RFC 3339. For a paused or finished rollout this is when it stopped, unless
              *     the selector or priority changed later.
              */
             updated_at: string;
+            /** @description For a package, the version of `revision`. */
+            version: string | null;
         };
         /** @enum {string} */
         AssignmentKind: "config" | "package" | "opamp" | "telemetry" | "other";
         /** @description Response of `GET /assignments`, with the full status of each assignment. */
         AssignmentPage: {
             /** @description The page's assignments, highest priority first. */
-            items: components["schemas"]["AssignmentStatus"][];
+            items: components["schemas"]["Assignment"][];
             /** @description Cursor of the next page; `null` on the last page. */
             next_cursor: string | null;
             /**
@@ -626,32 +639,6 @@ export interface components {
         };
         /** @enum {string} */
         AssignmentState: "rolling" | "paused" | "done" | "aborted" | "clearing" | "rolling back" | "rolled back";
-        /** @description An assignment with the health of its agents and the batch size in effect. */
-        AssignmentStatus: components["schemas"]["Assignment"] & {
-            gates?: components["schemas"]["GateCoverage"] | null;
-            /** @description What is assigned: `config`, `package`, `opamp`, `telemetry` or `other`. */
-            kind: components["schemas"]["AssignmentKind"];
-            /** @description Whether the configuration is added to what its agents otherwise get. */
-            layer: boolean;
-            /**
-             * Format: int32
-             * @description The batch size of the current or last rollout; `batch_percent` is the default for the next one.
-             */
-            rollout_batch_percent: number | null;
-            /** @description The strategy of the current or last rollout, with every field. */
-            rollout_strategy: components["schemas"]["RolloutStrategy"];
-            /** @description Where that rollout stands. */
-            stage: components["schemas"]["RolloutStage"];
-            /** @description The defaults for its rollouts; only the fields that were set. */
-            strategy: components["schemas"]["RolloutStrategy"];
-            /**
-             * Format: int64
-             * @description How many of the agents in `progress.applied` last reported that they are unhealthy.
-             */
-            unhealthy: number;
-            /** @description For a package, the version of `revision`. */
-            version: string | null;
-        };
         /** @description One attribute with its type. */
         Attribute: {
             /** @description Its name, such as `host.name`. */
@@ -718,7 +705,7 @@ export interface components {
             finished_at: string | null;
             /** @description The host that it was taken on. */
             host: string;
-            /** @description Its ID. */
+            /** @description Backup ID. */
             id: string;
             /** @description The file's `s3://` URL, or its path on the server. */
             location: string;
@@ -741,7 +728,7 @@ export interface components {
             size_bytes: number | null;
             /**
              * @description `running`; `uploading` (on the server's disk, not verified at the target); `succeeded`; `failed`; `deleting`;
-             *     `verifying` (a scan found or doubts its file); `missing` (its file is gone).
+             *     `verifying` (a scan discovered its file or flagged it for verification); `missing` (its file no longer exists).
              */
             state: components["schemas"]["BackupState"];
             /** @description The target's name. */
@@ -824,7 +811,7 @@ export interface components {
             cron: string;
             /** @description When the next backup starts, RFC 3339. */
             next_at: string | null;
-            /** @description How and where. */
+            /** @description Backup mode and target. */
             options: components["schemas"]["BackupOptions"];
             /** @description Which backups are kept. */
             retention: components["schemas"]["BackupRetention"];
@@ -841,7 +828,7 @@ export interface components {
             endpoint: string | null;
             /** @description `s3://BUCKET/PREFIX`, or a directory on the server. */
             location: string;
-            /** @description Its name. */
+            /** @description Target name. */
             name: string;
             /** @description The S3 region. */
             region: string | null;
@@ -930,7 +917,7 @@ export interface components {
             service: string;
             /** @description RFC 3339. */
             started_at: string | null;
-            /** @description Its state. */
+            /** @description Stage state. */
             state: components["schemas"]["CanaryState"];
         };
         /** @description Response of `GET /deployments/{id}/canary`. */
@@ -1041,15 +1028,6 @@ export interface components {
             /** @description The files. */
             files: components["schemas"]["NewFile"][];
         };
-        /** @description Response of `POST /assignments/preview`. */
-        CheckedPreview: components["schemas"]["Preview"] & {
-            /** @description Who could not run it. */
-            missing_components: components["schemas"]["MissingComponents"];
-            /** @description The number of agents in each stage. */
-            stages: number[];
-            /** @description The strategy that the rollout would have, with every field. */
-            strategy: components["schemas"]["RolloutStrategy"];
-        };
         /** @description Body of `POST /sign-in/ci`. */
         CiLogin: {
             /** @description The rule's name. */
@@ -1057,7 +1035,7 @@ export interface components {
             /** @description The job's OIDC token. */
             token: string;
         };
-        /** @description Which CI jobs get an API token. Body of `POST /sign-in/ci-rules`. */
+        /** @description A rule that selects the CI jobs that can obtain an API token. Body of `POST /sign-in/ci-rules`. */
         CiRule: {
             /** @description The audience that a job's token must have. Default: the server's public URL. */
             audience?: string | null;
@@ -1102,7 +1080,7 @@ export interface components {
             created_at: string;
             /** @description Whether it signs new certificates. */
             current: boolean;
-            /** @description Its id. */
+            /** @description CA ID. */
             id: string;
         };
         /** @description The live servers. */
@@ -1114,7 +1092,7 @@ export interface components {
         };
         /** @description One run of a server. */
         ClusterServer: {
-            /** @description Where the other servers reach it; empty while it starts, and on SQLite. */
+            /** @description Address for other servers to connect to; empty during startup and on SQLite. */
             address: string;
             /**
              * Format: int64
@@ -1123,7 +1101,7 @@ export interface components {
             connected_agents: number | null;
             /**
              * Format: int64
-             * @description The number of its start, unique in the cluster.
+             * @description Sequence number of this run, unique in the cluster.
              */
             epoch: number;
             /** @description Whether it runs rollouts, deployments and timers. */
@@ -1148,7 +1126,7 @@ export interface components {
             directory: string;
             /** @description Its name. */
             name: string;
-            /** @description How many of them run. */
+            /** @description Number of running containers. */
             running: number;
             /** @description The named volumes that they mount. */
             volumes: string[];
@@ -1248,19 +1226,19 @@ export interface components {
         ConfigProblem: {
             /**
              * Format: int32
-             * @description The column in characters, from 1; 0 when it is about the whole line.
+             * @description Column in characters, starting at 1; 0 if the problem applies to the whole line.
              */
             column: number;
             /** @description The name of the file. */
             file: string;
             /**
              * Format: int32
-             * @description Its line, from 1; 0 when it is about the whole file.
+             * @description Line number, starting at 1; 0 if the problem applies to the whole file.
              */
             line: number;
-            /** @description What is wrong. */
+            /** @description Description of the problem. */
             message: string;
-            /** @description `error` (it is not accepted) or `warning`. */
+            /** @description `error` (the file is rejected) or `warning`. */
             severity: components["schemas"]["Severity"];
         };
         /** @description A secret without its value. */
@@ -1362,7 +1340,7 @@ export interface components {
         };
         /** @enum {string} */
         ConnectionState: "connected" | "silent" | "disconnected";
-        /** @description Something that a user created, that gives access, and that stays when the user is removed. */
+        /** @description A resource created by a user that grants access and remains after the user is removed. */
         CreatedAccess: {
             /** @description `token` (an enrolment token), `host`, `user`, `approval-rule`, `backup-target` or `webhook`. */
             kind: string;
@@ -1377,7 +1355,7 @@ export interface components {
             items: components["schemas"]["CreatedAccess"][];
         };
         /** @description Response of `POST /api-tokens`. */
-        CreatedApiToken: components["schemas"]["ScopedApiToken"] & {
+        CreatedApiToken: components["schemas"]["ApiToken"] & {
             /** @description The secret. It is not stored and cannot be shown again. */
             token: string;
         };
@@ -1498,7 +1476,7 @@ export interface components {
              * @description The previous release number.
              */
             from: number | null;
-            /** @description Its name. */
+            /** @description Service name. */
             name: string;
             /**
              * Format: int32
@@ -1537,7 +1515,7 @@ export interface components {
             created_by: string;
             /** @description RFC 3339. */
             finished_at: string | null;
-            /** @description Its number. */
+            /** @description Deployment ID. */
             id: string;
             /** @description Deployment message. */
             message: string;
@@ -1685,12 +1663,12 @@ export interface components {
             kind: components["schemas"]["DiffLineKind"];
             /**
              * Format: int32
-             * @description Its number in the new text, from 1.
+             * @description Line number in the new text, starting at 1.
              */
             new: number | null;
             /**
              * Format: int32
-             * @description Its number in the old text, from 1.
+             * @description Line number in the old text, starting at 1.
              */
             old: number | null;
             /** @description The line, without its line ending. */
@@ -1728,7 +1706,7 @@ export interface components {
             https: boolean;
             /**
              * Format: int64
-             * @description Largest request body; 0 for no limit.
+             * @description Maximum request body size; 0 for no limit.
              */
             max_body_bytes: number;
             /** @description The DNS name. */
@@ -1742,7 +1720,7 @@ export interface components {
             port: number;
             /** @description The project. */
             project: string;
-            /** @description What the container speaks: `http` or `h2c`. */
+            /** @description Upstream protocol: `http` or `h2c`. */
             protocol: components["schemas"]["DomainProtocol"];
             /** @description Time of the next attempt, RFC 3339. */
             retry_at: string | null;
@@ -1754,15 +1732,15 @@ export interface components {
             strip_path: boolean;
             /**
              * Format: int64
-             * @description Longest wait for response headers.
+             * @description Timeout for response headers, in milliseconds.
              */
             timeout_ms: number;
-            /** @description Where it is served. */
+            /** @description The URL at which it is served. */
             url: string;
         };
         /** @description A certificate for domains. */
         DomainCertificate: {
-            /** @description Its identifier. */
+            /** @description Certificate ID. */
             id: string;
             /** @description The issuer's distinguished name. */
             issuer: string;
@@ -1796,7 +1774,7 @@ export interface components {
             headers: {
                 [key: string]: string;
             };
-            /** @description Whether the kinds of rule that are not set here come from shorter paths and the wildcard. */
+            /** @description Whether rule types that are not set here are inherited from shorter paths and the wildcard. */
             inherit: boolean;
             /** @description The DNS name. */
             name: string;
@@ -1806,7 +1784,7 @@ export interface components {
             redirect: string | null;
             /** @description User names of basic authentication. */
             users: string[];
-            /** @description Where the rules are not in force, or do not work as intended. */
+            /** @description Warnings about rules that are not enforced or do not work as intended. */
             warnings: string[];
         };
         /** @description Body of `PATCH /domain-rules/{name}`. An omitted rule keeps its value, and an empty one is removed. */
@@ -1818,7 +1796,7 @@ export interface components {
             headers?: {
                 [key: string]: string;
             } | null;
-            /** @description Whether the kinds of rule that are not set here come from shorter paths and the wildcard. At first `true`. */
+            /** @description Whether rule types that are not set here are inherited from shorter paths and the wildcard. Initially `true`. */
             inherit?: boolean | null;
             /** @description A DNS name or URL. */
             redirect?: string | null;
@@ -1850,7 +1828,7 @@ export interface components {
             /** @description The new files. */
             to: components["schemas"]["Draft"];
         };
-        /** @description What a drain does with the replicas of a host, and how far it is. */
+        /** @description The plan and progress of a host's drain. */
         Drain: {
             /** @description Whether everything that is to move or stop has done so. */
             drained: boolean;
@@ -1951,11 +1929,11 @@ export interface components {
         };
         /** @description A file of a configuration, as it is stored. */
         File: {
-            /** @description Its text. */
+            /** @description File content. */
             body: string;
-            /** @description Its MIME type. */
+            /** @description MIME type. */
             content_type: string;
-            /** @description Its name; one file may have none. */
+            /** @description File name; empty for a single unnamed file. */
             name: string;
         };
         /** @description The diff of one file. */
@@ -1964,14 +1942,14 @@ export interface components {
             change: components["schemas"]["ChangeKind"];
             /** @description Every line of both sides, in order. */
             lines: components["schemas"]["DiffLine"][];
-            /** @description Its name. */
+            /** @description File name. */
             name: string;
         };
         /** @description A file without its text. */
         FileSummary: {
-            /** @description Its MIME type. */
+            /** @description MIME type. */
             content_type: string;
-            /** @description Its name. */
+            /** @description File name. */
             name: string;
             /**
              * Format: int64
@@ -1979,7 +1957,7 @@ export interface components {
              */
             size: number;
         };
-        /** @description Response of `GET /throughput`: what all Collectors exported over the last six hours. */
+        /** @description Response of `GET /throughput`: the total export rate of all Collectors over the last six hours. */
         FleetThroughput: {
             /**
              * Format: int64
@@ -2009,7 +1987,7 @@ export interface components {
             forgotten: string[];
             /**
              * Format: int64
-             * @description Matching agents that stay, because they are connected or disconnected too recently.
+             * @description Matching agents that were kept, because they are connected or disconnected too recently.
              */
             kept: number;
         };
@@ -2019,7 +1997,7 @@ export interface components {
             address: string;
             /** @description Headers of its response that are passed to the application. Clients cannot send them. */
             copy_headers?: string[];
-            /** @description Where a browser goes after status 401, with the requested URL in the parameter `rd`. */
+            /** @description Sign-in URL that browsers are redirected to on status 401, with the requested URL in the parameter `rd`. */
             sign_in?: string | null;
         };
         /** @description How many agents each gate of a rollout covers. `null` means that the gate is off; 0, that it sees nothing. */
@@ -2041,7 +2019,7 @@ export interface components {
             health: number;
             /**
              * Format: int64
-             * @description Those whose delivery is judged from their own metrics.
+             * @description Those whose delivery is checked using their own metrics.
              */
             telemetry: number | null;
             /**
@@ -2058,13 +2036,13 @@ export interface components {
             components: {
                 [key: string]: components["schemas"]["Health"];
             };
-            /** @description Package statuses, as reported. */
+            /** @description Whether the component is healthy. */
             healthy: boolean;
-            /** @description May be empty. */
+            /** @description The last error; may be empty. */
             last_error: string;
             /** @description When the component started. */
             start_time: string | null;
-            /** @description Human readable, may be empty. */
+            /** @description Human-readable status; may be empty. */
             status: string;
             /** @description When the status was observed. */
             status_time: string | null;
@@ -2226,7 +2204,7 @@ export interface components {
             hosts: components["schemas"]["UpgradedHost"][];
             /**
              * Format: int64
-             * @description Its number; 0 in a dry run.
+             * @description Upgrade ID; 0 in a dry run.
              */
             id: number;
             /** @description `running`, `done`, `failed` or `cancelled`. */
@@ -2249,7 +2227,7 @@ export interface components {
             host: string;
             /** @description Whether that host is connected. */
             host_online: boolean;
-            /** @description Its ID. */
+            /** @description Volume ID. */
             id: string;
             last_backup: components["schemas"]["Backup"] | null;
             /** @description When its most recent successful backup started, RFC 3339. */
@@ -2372,19 +2350,13 @@ export interface components {
         };
         /** @description The effects of one kind. */
         ImpactList: {
-            /** @description The first ones; connected agents come first. */
+            /** @description The first effects, with connected agents first. */
             items: components["schemas"]["ImpactItem"][];
             /**
              * Format: int64
-             * @description How many there are.
+             * @description Total number of effects.
              */
             total: number;
-        };
-        /** @description Response of `POST /assignments/preview`. */
-        ImpactPreview: components["schemas"]["CheckedPreview"] & {
-            gates?: components["schemas"]["GateCoverage"] | null;
-            /** @description What the rollout would delete, stop or withhold. */
-            impact: components["schemas"]["Impact"];
         };
         /** @description Response of `GET /ingress`. */
         Ingress: {
@@ -2426,9 +2398,9 @@ export interface components {
             addresses: string[];
             /** @description Why its proxy is not serving. */
             error: string | null;
-            /** @description Its identifier. */
+            /** @description Host ID. */
             id: string;
-            /** @description Its name. */
+            /** @description Host name. */
             name: string;
             /** @description Whether it is online. */
             online: boolean;
@@ -2495,7 +2467,7 @@ export interface components {
             next_run_at: string | null;
             /** @description `skip`, `queue`, `replace` or `allow`. */
             overlap: components["schemas"]["Overlap"];
-            /** @description It runs before each release. */
+            /** @description Whether it runs before each release. */
             pre_deploy: boolean;
             /** @description The project's name. */
             project: string;
@@ -2523,7 +2495,7 @@ export interface components {
             for_host: string | null;
             /** @description Name for the new host; if empty, its hostname. */
             host_name: string;
-            /** @description Its id. */
+            /** @description Token ID. */
             id: string;
             /** @description `waiting`, `used`, `expired`, `revoked`. */
             state: components["schemas"]["JoinTokenState"];
@@ -2581,10 +2553,10 @@ export interface components {
         LayerConflict: {
             /**
              * Format: int64
-             * @description How many agents get both.
+             * @description Number of agents that receive both.
              */
             agents: number;
-            /** @description Its path, and which configuration overrides which. */
+            /** @description The setting's path, and the overriding and overridden configurations. */
             detail: string;
         };
         /** @description A replica's log line. */
@@ -2628,7 +2600,7 @@ export interface components {
              * @description The MTU of all tunnels.
              */
             mtu: number;
-            /** @description Where hosts' mesh addresses come from. */
+            /** @description The CIDR range from which hosts' mesh addresses are allocated. */
             range: string;
         };
         /** @description A host in the mesh. */
@@ -2720,7 +2692,7 @@ export interface components {
             agents: components["schemas"]["AgentMissingComponents"][];
             /**
              * Format: int64
-             * @description How many there are.
+             * @description Number of affected agents.
              */
             total: number;
             /**
@@ -2747,7 +2719,7 @@ export interface components {
             selector?: string | null;
             /**
              * Format: int64
-             * @description How long agents have to come back: 1 to 3600. Default: 120.
+             * @description Time allowed for agents to reconnect: 1 to 3600 seconds. Default: 120.
              */
             timeout_seconds?: number | null;
         };
@@ -2798,7 +2770,7 @@ export interface components {
         };
         /** @description Body of `POST /backups`. */
         NewBackup: {
-            /** @description How and where. */
+            /** @description Backup mode and target. */
             options?: components["schemas"]["BackupOptions"];
             /** @description The project. */
             project: string;
@@ -2838,7 +2810,7 @@ export interface components {
             https?: boolean | null;
             /**
              * Format: int64
-             * @description Largest request body; 0 for no limit.
+             * @description Maximum request body size; 0 for no limit.
              */
             max_body_bytes?: number | null;
             /** @description The DNS name. */
@@ -2859,7 +2831,7 @@ export interface components {
             strip_path?: boolean | null;
             /**
              * Format: int64
-             * @description Longest wait for response headers.
+             * @description Timeout for response headers, in milliseconds.
              */
             timeout_ms?: number | null;
         };
@@ -2872,7 +2844,7 @@ export interface components {
         };
         /** @description A file of a configuration, as it is sent to the server. */
         NewFile: {
-            /** @description Its text. */
+            /** @description File content. */
             body: string;
             /** @description MIME type. Default: inferred from the name. */
             content_type?: string | null;
@@ -2883,7 +2855,7 @@ export interface components {
         NewHostUpgrade: {
             /**
              * Format: int32
-             * @description The most hosts in one wave. Default: 50.
+             * @description Maximum number of hosts per wave. Default: 50.
              * @default null
              */
             batch_size?: number | null;
@@ -2904,7 +2876,7 @@ export interface components {
             hosts?: string[];
             /**
              * Format: int32
-             * @description How long a new agent has to connect before its host rolls back, 10 to 3600. Default: 120.
+             * @description Time allowed for a new agent to connect before its host rolls back, 10 to 3600 seconds. Default: 120.
              * @default null
              */
             timeout_seconds?: number | null;
@@ -2980,7 +2952,7 @@ export interface components {
         };
         /** @description Body of `POST /alert-silences`. Without filters, it matches every alert in the caller's scope. */
         NewSilence: {
-            /** @description Why. */
+            /** @description Reason for the silence. */
             comment?: string;
             /**
              * Format: int64
@@ -2993,7 +2965,7 @@ export interface components {
             /** @description Only alerts with this subject. */
             subject?: string | null;
         };
-        /** @description Body of `POST /tokens`, with what the token gives to its agents. */
+        /** @description Body of `POST /tokens`, including the settings that the token applies to its agents. */
         NewToken: {
             /**
              * Format: int64
@@ -3205,7 +3177,7 @@ export interface components {
         PipelineHealth: {
             /** @description The last error, with secrets masked. */
             error: string | null;
-            /** @description Whether it works. */
+            /** @description Whether it is healthy. */
             healthy: boolean;
             /** @description The agent's own status text. */
             status: string;
@@ -3243,7 +3215,7 @@ export interface components {
             changes: string[];
             /** @description Where its replicas would run. */
             hosts: string[];
-            /** @description Its name. */
+            /** @description Service name. */
             name: string;
             /**
              * Format: int32
@@ -3272,11 +3244,14 @@ export interface components {
              * @description Of those, how many do not have it yet.
              */
             changes: number;
+            gates?: components["schemas"]["GateCoverage"] | null;
             /**
              * Format: int64
              * @description How many would get this revision from this assignment.
              */
             gets: number;
+            /** @description What the rollout would delete, stop or withhold. */
+            impact: components["schemas"]["Impact"];
             /**
              * Format: int64
              * @description How many match and cannot be configured.
@@ -3287,6 +3262,8 @@ export interface components {
              * @description Number of agents that match the selector.
              */
             matched: number;
+            /** @description The agents that lack components to run it. */
+            missing_components: components["schemas"]["MissingComponents"];
             /**
              * Format: int64
              * @description Of those, how many are disconnected and get it on reconnect.
@@ -3302,6 +3279,10 @@ export interface components {
              * @description How many match and are pinned to a revision.
              */
             overridden: number;
+            /** @description The number of agents in each stage. */
+            stages: number[];
+            /** @description The strategy that the rollout would have, with every field. */
+            strategy: components["schemas"]["RolloutStrategy"];
             /**
              * Format: int64
              * @description Total count.
@@ -3314,7 +3295,7 @@ export interface components {
             connection: components["schemas"]["ConnectionState"];
             /** @description `host.name`. */
             host: string | null;
-            /** @description Its identity. */
+            /** @description The agent's instance_uid. */
             instance_uid: string;
             /** @description `service.name`. */
             name: string | null;
@@ -3434,7 +3415,7 @@ export interface components {
             /** @description RFC 3339. */
             created_at: string;
             deployment: components["schemas"]["Deployment"] | null;
-            /** @description Its name. */
+            /** @description Project name. */
             name: string;
             /** @description Its services. */
             services: components["schemas"]["Service"][];
@@ -3449,8 +3430,8 @@ export interface components {
         /** @description Response of `GET /projects/{project}/source`. The contents of secrets are never included. */
         ProjectSource: {
             /**
-             * @description False if an older version deployed it. Only the text of the Compose files is known then, which is not enough
-             *     to redeploy.
+             * @description False if an older server version deployed it. In that case only the Compose files are stored, which is not
+             *     enough to redeploy.
              */
             complete: boolean;
             /** @description Contents of the files that `configs:` names, by path, in base64. */
@@ -3478,7 +3459,7 @@ export interface components {
         };
         /** @description A project variable. It overrides a variable of the same name that is sent with the Compose files. */
         ProjectVariable: {
-            /** @description Its name. */
+            /** @description Variable name. */
             name: string;
             /** @description RFC 3339. */
             updated_at: string;
@@ -3606,7 +3587,7 @@ export interface components {
             message: string;
             /**
              * Format: int32
-             * @description Its number.
+             * @description Release number.
              */
             number: number;
             /**
@@ -3626,7 +3607,7 @@ export interface components {
         ReleaseTraffic: {
             /**
              * Format: int64
-             * @description Those with a 5xx status, or without a response from the first replica that was tried.
+             * @description Number of requests with a 5xx status, or without a response from the first replica that was tried.
              */
             errors: number;
             /**
@@ -3636,7 +3617,7 @@ export interface components {
             p95_ms: number | null;
             /**
              * Format: int64
-             * @description Their number.
+             * @description Number of requests.
              */
             requests: number;
         };
@@ -3649,7 +3630,7 @@ export interface components {
         };
         /** @enum {string} */
         RemoteConfigState: "unset" | "applied" | "applying" | "failed";
-        /** @description The remote configuration's status in full. */
+        /** @description The full remote configuration status. */
         RemoteConfigStatus: {
             /** @description Why it failed. */
             error: string | null;
@@ -3715,7 +3696,7 @@ export interface components {
             host: string;
             /** @description Whether its host is connected; if not, other fields keep their last known values. */
             host_online: boolean;
-            /** @description Its identifier. */
+            /** @description Replica ID. */
             id: string;
             /** @description Its last log lines, if it failed. */
             last_lines: string[];
@@ -3730,7 +3711,7 @@ export interface components {
             phase: components["schemas"]["ReplicaPhase"];
             /** @description The project. */
             project: string;
-            /** @description What is wrong with it. */
+            /** @description Description of the current problem, if any. */
             reason: string | null;
             /**
              * Format: int32
@@ -3755,7 +3736,7 @@ export interface components {
         };
         /** @enum {string} */
         ReplicaPhase: "preparing" | "starting" | "serving" | "draining" | "removing";
-        /** @description Where a replica is, and why. */
+        /** @description A replica's host and the reason for its placement. */
         ReplicaPlacement: {
             /** @description Its host's name. */
             host: string;
@@ -3803,7 +3784,7 @@ export interface components {
             finished_at: string | null;
             /** @description The host of the new volumes. */
             host: string;
-            /** @description Its ID. */
+            /** @description Restore ID. */
             id: string;
             /** @description The project. */
             project: string;
@@ -3891,7 +3872,7 @@ export interface components {
              */
             to?: number | null;
         };
-        /** @description A rollout at one moment. */
+        /** @description A sample of a rollout's progress. */
         RolloutPoint: {
             /** @description RFC 3339 timestamp. */
             at: string;
@@ -3933,7 +3914,7 @@ export interface components {
              */
             updated_sent_per_second: number | null;
         };
-        /** @description Where the current or last rollout stands. */
+        /** @description Progress of the current or last rollout. */
         RolloutStage: {
             /**
              * Format: int64
@@ -3947,7 +3928,7 @@ export interface components {
             failures_allowed: number;
             /**
              * Format: int64
-             * @description Agents that it cannot return, because the server does not have what they ran before.
+             * @description Agents that cannot be rolled back, because the server does not have their previous configuration.
              */
             not_reverted: number;
             /**
@@ -4042,7 +4023,7 @@ export interface components {
             job?: string | null;
             /**
              * Format: int64
-             * @description How long it may run; by default the job's timeout, or one hour.
+             * @description Timeout in seconds. Default: the job's timeout, or one hour.
              * @default null
              */
             timeout_seconds?: number | null;
@@ -4094,21 +4075,13 @@ export interface components {
              */
             projects?: string[];
         };
-        /** @description A user account with its scope. */
-        ScopedAccount: components["schemas"]["Account"] & {
-            scope?: components["schemas"]["Scope"] | null;
-        };
-        /** @description An API token with its scope. */
-        ScopedApiToken: components["schemas"]["ApiToken"] & {
-            scope?: components["schemas"]["Scope"] | null;
-        };
         /** @description A secret of a project, without its content. */
         Secret: {
             /** @description RFC 3339. */
             created_at: string;
             /** @description Who set it. */
             created_by: string;
-            /** @description Its name. */
+            /** @description Secret name. */
             name: string;
             /**
              * Format: int64
@@ -4130,11 +4103,11 @@ export interface components {
         };
         /** @description A service. */
         Service: {
-            /** @description Its identifier. */
+            /** @description Service ID. */
             id: string;
             /** @description The image. */
             image: string;
-            /** @description Its name. */
+            /** @description Service name. */
             name: string;
             /** @description Published ports, such as `8080/tcp → 80`. */
             ports: string[];
@@ -4175,7 +4148,7 @@ export interface components {
             /** @description Sorted by project and name. */
             items: components["schemas"]["Service"][];
         };
-        /** @description Why the replicas of a service are where they are. */
+        /** @description Explains the placement of a service's replicas. */
         ServicePlacement: {
             /** @description Why a host cannot take another replica, by host name. */
             refusals: {
@@ -4194,14 +4167,14 @@ export interface components {
             expires_at: string;
             /** @description The bearer token; returned only by a login that requested it. */
             token?: string | null;
-            /** @description Who is logged in. */
+            /** @description The logged-in user. */
             user: components["schemas"]["User"];
         };
         /** @description Response of `GET /session/scope`. */
         SessionScope: {
             scope: components["schemas"]["Scope"] | null;
         };
-        /** @description Body of `PATCH /app-telemetry`. What is omitted or `null` stays as it is. */
+        /** @description Body of `PATCH /app-telemetry`. Omitted or `null` fields are unchanged. */
         SetAppTelemetry: {
             /** @description The backend's OTLP/HTTP URL, without `/v1/traces`. Required the first time. */
             endpoint?: string | null;
@@ -4220,7 +4193,7 @@ export interface components {
         SetBackupSchedule: {
             /** @description A cron expression, such as `0 3 * * *`. */
             cron: string;
-            /** @description How and where. */
+            /** @description Backup mode and target. */
             options?: components["schemas"]["BackupOptions"];
             /** @description The project. */
             project: string;
@@ -4315,9 +4288,9 @@ export interface components {
             /** @description Whether the user has a second factor. */
             totp: boolean;
         };
-        /** @description Holds back the notifications of the alerts that match all of its filters. */
+        /** @description Suppresses notifications for alerts that match all of its filters. */
         Silence: {
-            /** @description Why. */
+            /** @description Reason for the silence. */
             comment: string;
             /** @description When it began. */
             created_at: string;
@@ -4325,7 +4298,7 @@ export interface components {
             created_by: string;
             /**
              * Format: int64
-             * @description Its number.
+             * @description Silence ID.
              */
             id: number;
             /** @description Only alerts of this project. */
@@ -4346,15 +4319,15 @@ export interface components {
         Source: {
             /** @description The assignments that the commit describes. */
             assignments: string[];
-            /** @description When the repository last answered since this server started, RFC 3339. */
+            /** @description Time of the last successful repository check since this server started, RFC 3339. */
             checked_at: string | null;
-            /** @description The commit that `state` is about. */
+            /** @description The commit that `state` refers to. */
             commit: string | null;
             /** @description The deployment that the commit started. */
             deployment: string | null;
             /** @description Where the Git server should send push events. */
             hook_url: string;
-            /** @description Its name. */
+            /** @description Source name. */
             name: string;
             /** @description Why it failed, or what needs approval. Empty for viewers. */
             reasons: string[];
@@ -4379,7 +4352,7 @@ export interface components {
             /** @description Sorted by name. */
             items: components["schemas"]["Source"][];
         };
-        /** @description Where a source's files are and what they hold. */
+        /** @description The location and kind of a source's files. */
         SourceSettings: {
             /**
              * @description The branch. Default: `main`.
@@ -4413,7 +4386,7 @@ export interface components {
             path?: string;
             /**
              * Format: int32
-             * @description How often to look for a new commit, 5 to 86400; 0 relies on the push hook. Default: 60.
+             * @description Polling interval for new commits, 5 to 86400 seconds; 0 relies on the push hook. Default: 60.
              * @default 60
              */
             poll_seconds?: number;
@@ -4447,7 +4420,7 @@ export interface components {
             /** @description The text whose SHA-256 was the `challenge` of the sign-in. */
             verifier: string;
         };
-        /** @description What the members of a group may do. Body of `PUT /sign-in/groups`. */
+        /** @description The role and scope granted to a group's members. Body of `PUT /sign-in/groups`. */
         SsoGroup: {
             /** @description The name in the groups claim. */
             name: string;
@@ -4566,7 +4539,7 @@ export interface components {
             finished_at: string | null;
             /** @description The host's name, once one is chosen. */
             host: string | null;
-            /** @description Its ID. */
+            /** @description Task ID. */
             id: string;
             /** @description The image that a build pushed, by digest. */
             image: string | null;
@@ -4578,7 +4551,7 @@ export interface components {
             project: string;
             /** @description The service's name. */
             service: string;
-            /** @description When it was handed to its host. */
+            /** @description When it was dispatched to its host. */
             started_at: string | null;
             /** @description `queued`, `running`, `succeeded`, `failed`, `cancelled`, `timed_out`, `lost` or `skipped`. */
             state: components["schemas"]["TaskState"];
@@ -4592,13 +4565,13 @@ export interface components {
             /** @description The `before` value for the next page. */
             next: string | null;
         };
-        /** @description A piece of a task's log. */
+        /** @description A chunk of a task's log. */
         TaskLog: {
             /** @description The task has ended and this is the end of its log. */
             complete: boolean;
             /**
              * Format: int64
-             * @description The `offset` value for the next piece.
+             * @description The `offset` value for the next chunk.
              */
             next_offset: number;
             /** @description The task. */
@@ -4703,6 +4676,15 @@ export interface components {
         Token: {
             /**
              * Format: int64
+             * @description Seconds after which a disconnected agent is forgotten. `null`: the server's `--agent-expiry`.
+             */
+            agent_expiry_seconds?: number | null;
+            /** @description Labels that each agent gets when it enrols. */
+            agent_labels?: {
+                [key: string]: string;
+            };
+            /**
+             * Format: int64
              * @description How many agents are bound to it.
              */
             agents: number;
@@ -4722,7 +4704,7 @@ export interface components {
         /** @description Response of `GET /tokens`. */
         TokenList: {
             /** @description Every token, newest first. */
-            items: components["schemas"]["AgentToken"][];
+            items: components["schemas"]["Token"][];
         };
         /** @description The replacement of an enrolment token. */
         TokenRotation: {
@@ -4838,7 +4820,7 @@ export interface components {
         TrustPolicy: {
             /** @description PEM of the CAs whose client certificates may enrol agents. Empty: none. */
             bootstrap_ca: string;
-            /** @description What every approved agent is offered: `none`, `certificate` or `token`. */
+            /** @description The credential type offered to every approved agent: `none`, `certificate` or `token`. */
             issue: components["schemas"]["IssuedCredential"];
             /**
              * Format: int64
@@ -4984,7 +4966,7 @@ export interface components {
         };
         /** @description Response of `POST /agents/validate-config`. */
         Validation: {
-            /** @description Why it does not, with secrets masked. */
+            /** @description The validation error, with secrets masked. */
             error: string | null;
             /** @description Its `host.name`. */
             host: string | null;
@@ -4997,7 +4979,7 @@ export interface components {
         ValidationRequest: {
             /** @description The whole remote configuration. */
             files: components["schemas"]["NewFile"][];
-            /** @description Selects the agents of which one validates; empty matches every agent. */
+            /** @description Selects the candidate agents, one of which validates; empty matches every agent. */
             selector: string;
         };
         /** @enum {string} */
@@ -5020,7 +5002,7 @@ export interface components {
             created_at: string;
             /** @description Who created it. */
             created_by: string;
-            /** @description Its id. */
+            /** @description View ID. */
             id: string;
             /** @description Unique name. */
             name: string;
@@ -5069,14 +5051,14 @@ export interface components {
         VolumeState: "in_use" | "unused" | "restoring" | "replaced" | "deleting";
         /** @description A webhook. Its URL may hold a credential, so only the origin is shown. */
         Webhook: {
-            /** @description When (RFC 3339). */
+            /** @description Creation time (RFC 3339). */
             created_at: string;
             /** @description Who created it. */
             created_by: string;
             /** @description The event types that it receives; empty means all. */
             events: string[];
             last_delivery: components["schemas"]["WebhookDelivery"] | null;
-            /** @description Its name. */
+            /** @description Webhook name. */
             name: string;
             /** @description Scheme, host and port of the URL. */
             origin: string;
@@ -5107,7 +5089,7 @@ export interface components {
              * @description The HTTP status of the last attempt.
              */
             status: number | null;
-            /** @description What happened. */
+            /** @description Description of the event. */
             text: string;
         };
         /** @description A webhook's latest 100 deliveries. */
