@@ -89,7 +89,7 @@
   <ConfirmDialog title="Scale {fullName(service)}" action="Scale to {count(bad ? service.wanted : replicas, 'replica')}" why={bad} command={bad ? null : `muster services scale ${shellQuote(fullName(service))}=${replicas}`} act={scale} onclose={close}>
     <label>Replicas <input class="field number" type="number" min="0" max="1000" step="1" bind:value={replicas} /></label>
     {#if !bad}<p>{scaleWords(service, replicas)}</p>{/if}
-    {#if !bad && replicas > 1 && service.volumes.length > 0}<p>They share {service.volumes.length === 1 ? 'the volume' : 'the volumes'} <bdi>{service.volumes.join(', ')}</bdi>, so they all run on the same host.</p>{/if}
+    {#if !bad && replicas > 1 && service.volumes.length > 0}<p>They share {service.volumes.length === 1 ? 'the volume' : 'the volumes'} <bdi>{service.volumes.join(', ')}</bdi>, so they all run on the same host. This needs <code>x-muster.share_volumes</code>, because two database servers would corrupt the data.</p>{/if}
     <p class="muted">The next deployment of the project restores the count in the Compose file.</p>
   </ConfirmDialog>
 {:else if asking === 'remove'}
